@@ -4,7 +4,7 @@
 //! runs to its end all the same: after cancelling a write the range is undefined.
 
 use std::fs::{self, OpenOptions};
-use std::io::{self, IoSlice};
+use std::io::{self, IoSlice, IoSliceMut};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use nix::errno::Errno;
 use nix::fcntl::{FallocateFlags, fallocate};
 use nix::sys::statvfs::statvfs;
 use rustix::buffer::spare_capacity;
-use rustix::io::{pread, pwritev};
+use rustix::io::{ReadWriteFlags, pread, preadv2, pwritev};
 
 use super::pool::{Pace, Pool};
 use crate::{Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
@@ -25,6 +25,9 @@ const THREADS: usize = 4;
 const REQUESTS: usize = 256;
 /// Parts that one call writes at most (`IOV_MAX`): a batch and its headers need no copy.
 const SLICES_MAX: usize = 1024;
+/// Reads up to this are first asked of the page cache by whoever wants them: to wake a thread and to be woken by it takes
+/// longer than the copy.
+const AT_ONCE_MAX: usize = 256 << 10;
 /// Zeros that are written at once. The page cache keeps what came in one write as one folio, and a small write into a
 /// large one takes longer to sync: 0.24 ms in a MiB, 0.16 ms in 64 KiB.
 const ZEROS_BYTES: usize = 64 << 10;
@@ -161,6 +164,7 @@ fn create_dir_all(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+#[derive(Clone)]
 struct RealFile {
     inner: Arc<fs::File>,
     path: Arc<Path>,
@@ -187,7 +191,15 @@ impl File for RealFile {
     }
 
     fn read_at(&self, offset: u64, n: usize) -> Fut<Result<Bytes>> {
-        self.run("read", Pace::Quick, move |file| read_at(file, offset, n).map(Bytes::from))
+        let file = self.clone();
+        Box::pin(async move {
+            if let Some(cached) = read_cached(&file.inner, offset, n) {
+                // Who reads on and on still lets other tasks have their turn.
+                tokio::task::coop::consume_budget().await;
+                return Ok(cached.into());
+            }
+            file.run("read", Pace::Quick, move |file| read_at(file, offset, n).map(Bytes::from)).await
+        })
     }
 
     fn write_at(&self, offset: u64, parts: Vec<Bytes>) -> Fut<Result<()>> {
@@ -224,6 +236,18 @@ impl File for RealFile {
             }
         })
     }
+}
+
+/// All `n` bytes if they are few and the page cache has them; it never waits for the device. Whatever else is the
+/// matter, [`read_at`] finds out. Source: preadv2(2), `RWF_NOWAIT`.
+fn read_cached(file: &fs::File, offset: u64, n: usize) -> Option<Vec<u8>> {
+    // The call takes the greatest offset for the file's own position.
+    if n > AT_ONCE_MAX || offset == u64::MAX {
+        return None;
+    }
+    let mut out = vec![0; n];
+    let read = preadv2(file, &mut [IoSliceMut::new(&mut out)], offset, ReadWriteFlags::NOWAIT);
+    (read == Ok(n)).then_some(out)
 }
 
 fn read_at(file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {

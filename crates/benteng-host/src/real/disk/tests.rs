@@ -59,3 +59,23 @@ async fn a_file_outlives_its_disk() {
     unpolled.await.expect("the threads live as long as anyone may use them");
     assert_eq!(fs::read(dir.path().join("f")).expect("is there"), b"late");
 }
+
+#[tokio::test]
+async fn i4_a_read_is_whole_whatever_the_page_cache_has_of_it() {
+    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+    let dir = temp();
+    let path = dir.path().join("f");
+    let file = RealDisk::new().open(&path, Open::CreateNew).await.expect("creates");
+    let bytes: Bytes = (1..=251).cycle().take(128 << 10).collect();
+    // Page by page, so that they can be forgotten one by one.
+    for at in (0..bytes.len()).step_by(4096) {
+        file.write_at(at as u64, vec![bytes.slice(at..at + 4096)]).await.expect("writes");
+    }
+    file.sync_data().await.expect("syncs");
+    for cached in [128 << 10, 64 << 10, 0] {
+        let same = fs::File::open(&path).expect("opens");
+        posix_fadvise(&same, cached, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED).expect("forgets the rest");
+        assert!(file.read_at(0, bytes.len()).await.expect("reads") == bytes, "{cached} bytes cached");
+    }
+    assert!(file.read_at(u64::MAX, 1).await.expect("is behind the end").is_empty());
+}
