@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use benteng_consensus::{Group, GroupOptions};
 use benteng_host::real::{self, RocksKv, RocksOptions};
-use benteng_host::{Fut, Host, Wall, random_array};
+use benteng_host::{Fut, Host, Neighbours, Wall, random_array};
 use benteng_keys::{RootKey, SiteCa, Validity};
 use benteng_meta::ids::*;
 use benteng_meta::{
@@ -247,11 +247,11 @@ fn init_site() -> Command {
     Command::InitSite { site, kek: Bytes::from_static(b"kek"), node }
 }
 
-fn put(bucket: BucketId, number: u64, client: u32, body: &Bytes, host: &Host) -> Command {
+fn put(bucket: BucketId, number: u64, client: u32, body: &Bytes, blob: BlobId) -> Command {
     Command::PutObject(Box::new(PutObject {
         bucket,
         key: format!("{:02x}/{client:04}-{number:09}", number % 256),
-        blob: BlobId::from_random(random_array(&*host.random)),
+        blob,
         condition: Condition::default(),
         dek: Bytes::from_static(&[0; 60]),
         kek: KekVersion(1),
@@ -279,13 +279,16 @@ fn load(members: &[Member], bucket: BucketId, args: &CommitArgs) -> Result<Commi
     let (begun, before) = (Instant::now(), synced(members));
     let until = begun + Duration::from_secs(args.seconds);
     let mut clients = Vec::new();
-    for (client, member) in (0..args.concurrency).zip(at.iter().cycle()) {
+    // Each gateway draws the ids of its own blobs.
+    let at: Vec<(&Member, Arc<Neighbours>)> = at.into_iter().map(|member| (member, Arc::default())).collect();
+    for (client, (member, ids)) in (0..args.concurrency).zip(at.into_iter().cycle()) {
         let (group, body, host) = (member.group.clone(), body.clone(), member.host.clone());
         clients.push(member.runtime.handle.spawn(async move {
             let (mut took, mut done) = (Histogram::default(), 0);
             while Instant::now() < until {
                 let asked = Instant::now();
-                match group.propose(put(bucket, done, client, &body, &host), None).await? {
+                let blob = BlobId::from_random(ids.draw(&*host.random));
+                match group.propose(put(bucket, done, client, &body, blob), None).await? {
                     Answer::Committed(_) => {}
                     other => bail!("the commit answered {other:?}"),
                 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Fut, Host, Kv, KvView, Mono, Task};
+use benteng_host::{Fut, Host, Kv, KvView, Mono, Neighbours, Task};
 use benteng_keys::{RecordKeys, RootKey};
 use benteng_meta::ids::*;
 use benteng_meta::{Answer, Command};
@@ -142,6 +142,7 @@ pub(crate) struct Inner {
     pub(crate) clock: Arc<SiteClock>,
     pub(crate) agreed: Agreed,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) command_ids: Neighbours,
     pub(crate) proposals: mpsc::Sender<Waiting>,
     pub(crate) rounds: mpsc::Sender<Submission>,
     pub(crate) readers: mpsc::Sender<Reader>,
@@ -250,6 +251,7 @@ impl Group {
             state,
             log,
             sessions,
+            command_ids: Neighbours::default(),
             proposals,
             rounds,
             readers,

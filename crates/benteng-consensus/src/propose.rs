@@ -58,7 +58,7 @@ pub(crate) async fn propose(
         // The estimate is as old as this node's last life: a deadline reckoned from it may be past.
         crate::read::read(inner).await?;
     }
-    let id = CommandId::from_random(benteng_host::random_array(&*inner.host.random));
+    let id = CommandId::from_random(inner.command_ids.draw(&*inner.host.random));
     let chunks = named_chunks(&command);
     let outcome = drive(inner, id, command, gateway, started).await;
     match outcome {
@@ -138,7 +138,7 @@ async fn settle(
     let until = inner.host.clock.now() + SETTLE;
     // Settling is itself a command; each try has an id of its own and may be repeated at will.
     while inner.host.clock.now() < until {
-        let own = CommandId::from_random(benteng_host::random_array(&*inner.host.random));
+        let own = CommandId::from_random(inner.command_ids.draw(&*inner.host.random));
         let command = Command::Settle { id, chunks: chunks.clone() };
         let begun = inner.host.clock.now();
         let try_until = until.since(begun);

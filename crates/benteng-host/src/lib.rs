@@ -35,7 +35,7 @@ pub use fate::Fate;
 pub use kv::{Batch, Kv, KvView, Op, Verified, Visit, prefix_end};
 pub use net::{Listener, Net, Stream};
 pub use probe::{probe, witness, witnessed};
-pub use random::{Random, random_array, random_u64};
+pub use random::{Neighbours, Random, random_array, random_u64};
 pub use seats::{AnswerBody, Busy, Seat, Seats};
 pub use tasks::{Task, TaskFailed, Tasks, compute};
 pub use time::{Clock, Elapsed, Mono, Wall, sleep, timeout};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use benteng_consensus::Group;
-use benteng_host::Host;
+use benteng_host::{Host, Neighbours};
 use benteng_meta::ids::*;
 
 use crate::budget::Budget;
@@ -29,6 +29,7 @@ pub(crate) struct Core {
     pub(crate) group: Group,
     pub(crate) copies: Copies,
     pub(crate) keys: Keys,
+    pub(crate) blob_ids: Neighbours,
     pub(crate) gateway: Gateway,
     pub(crate) floors: Arc<Floors>,
     pub(crate) writes: Budget,

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use benteng_chunks::{Store, StoreOptions};
 use benteng_consensus::{Group, GroupOptions};
-use benteng_host::{Fut, Host, Kv, Task};
+use benteng_host::{Fut, Host, Kv, Neighbours, Task};
 use benteng_keys::RootKey;
 use benteng_meta::ids::*;
 use benteng_meta::{Command, Doors, NodeRow, NodeState, Rejection, SiteRow};
@@ -188,6 +188,7 @@ impl Node {
         let limits = limits.clamped();
         let copies = Copies::new(me, Disk(store.clone()), rpc.clone(), group.clone(), host.clock.clone());
         let core = Arc::new(Core {
+            blob_ids: Neighbours::default(),
             me,
             group,
             copies,

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use benteng_host::random_array;
 use benteng_meta::ids::*;
 use benteng_meta::{
     Answer, ChecksumKind, Command, Condition, Described, ETag, NewBody, PutHot, PutObject, Rejection,
@@ -72,7 +71,7 @@ async fn store(
     }
     let (bucket_key, kek) = bucket::fresh_key(core, to).await?;
     let random = &*core.host.random;
-    let blob = BlobId::from_random(random_array(random));
+    let blob = BlobId::from_random(core.blob_ids.draw(random));
     let (dek, wrapped) = Keys::new_dek(&bucket_key, blob, random);
     let place = Place { dek: &dek, part: PartNumber(1), inline: Some(core.limits.inline) };
     let Stored { size, md5, checksum, bytes } = store_body(core, &place, incoming).await?;

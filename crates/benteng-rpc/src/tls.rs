@@ -14,6 +14,7 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::time_provider::TimeProvider;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
+use tokio::io::BufReader;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -21,6 +22,8 @@ use crate::error::{Error, Result};
 use crate::secure::Secure;
 
 const ALPN: &[u8] = b"benteng-rpc/1";
+/// Bytes that are taken from a socket at once. By itself rustls asks for 4 KiB at a time: a thousand calls for a chunk.
+const READ_BYTES: usize = 256 << 10;
 
 /// What a node shows and trusts.
 pub struct TlsIdentity {
@@ -154,6 +157,7 @@ impl Secure for MutualTls {
         let connector = self.configs().connector;
         Box::pin(async move {
             let name = ServerName::try_from(node_name(expect, site)).map_err(|e| broken(&expect, &e))?;
+            let stream = BufReader::with_capacity(READ_BYTES, stream);
             let stream = connector.connect(name, stream).await.map_err(|e| broken(&expect, &e))?;
             let (_, session) = stream.get_ref();
             let who = identity(site, session.peer_certificates())?;
@@ -169,6 +173,7 @@ impl Secure for MutualTls {
         let site = self.site;
         let acceptor = self.configs().acceptor;
         Box::pin(async move {
+            let stream = BufReader::with_capacity(READ_BYTES, stream);
             let stream = acceptor.accept(stream).await.map_err(|e| broken(&"a caller", &e))?;
             let (_, session) = stream.get_ref();
             let who = identity(site, session.peer_certificates())?;
