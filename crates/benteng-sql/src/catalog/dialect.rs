@@ -6,6 +6,7 @@ mod lists; // chains of conditions
 mod past; // tables as they were
 mod renamed; // functions with another name
 mod rows; // functions in FROM
+mod signs; // signs behind operators
 mod values; // lists of rows
 
 use std::ops::ControlFlow;
@@ -54,7 +55,7 @@ const OBJECTS: [(&str, &str); 6] = [
 pub(crate) fn read(sql: &str) -> Result<Vec<Statement>, ParserError> {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize()?;
     let tokens = tokens.into_iter().filter(|token| !matches!(token, Token::Whitespace(_)));
-    let tokens: Vec<Token> = tokens.collect();
+    let tokens = signs::apart(tokens);
     Parser::new(&PostgreSqlDialect {}).with_tokens(past::named(&tokens)).parse_statements()
 }
 
