@@ -115,9 +115,10 @@ class Site:
         told = self.run("init", "--config", str(first.file))
         first.start()
         until("the first node", first.is_ready)
-        self.env = {"BENTENG_ADMIN_TOKEN": re.search(r"BENTENG_ADMIN_TOKEN=(\S+)", told)[1]}
+        trust = {"BENTENG_CA_FILE": f"{first.data_dir}/ca.pem"} if first.url.startswith("https") else {}
+        self.env = {**trust, "BENTENG_ADMIN_TOKEN": re.search(r"BENTENG_ADMIN_TOKEN=(\S+)", told)[1]}
         made = self.json("user", "create", "ani", "--role", "admin")
-        self.env = {"BENTENG_ADMIN_USER": "ani", "BENTENG_ADMIN_PASSWORD": made["password"]}
+        self.env = {**trust, "BENTENG_ADMIN_USER": "ani", "BENTENG_ADMIN_PASSWORD": made["password"]}
         self.key = self.json("key", "create", "--user", "ani")
         return first
 

@@ -33,7 +33,7 @@ SETTINGS = {
         node-scheduler.include-coordinator=true
         http-server.http.port={port}
         discovery.uri=http://127.0.0.1:{port}""",
-    # As docs/iceberg.md has it.
+    # As docs/clients/trino.md has it.
     "catalog/lake.properties": """
         connector.name=iceberg
         iceberg.catalog.type=rest
@@ -46,7 +46,7 @@ SETTINGS = {
         s3.path-style-access=true
         s3.aws-access-key={AWS_ACCESS_KEY_ID}
         s3.aws-secret-key={AWS_SECRET_ACCESS_KEY}""",
-    # As docs/clients.md has it.
+    # As docs/clients/trino.md has it.
     "catalog/door.properties": """
         connector.name=postgresql
         connection-url=jdbc:postgresql://{PGHOST}:{PGPORT}/{PGDATABASE}
