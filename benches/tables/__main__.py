@@ -18,7 +18,6 @@ from . import packing, partitions, tpch, writers
 from .site import Tables
 
 LINES = {"writers": writers.run, "packing": packing.run, "partitions": partitions.run, "tpch": tpch.run}
-ENVIRONMENT = {"tpch": tpch.environment()}
 
 
 def main() -> None:
@@ -31,8 +30,10 @@ def main() -> None:
     parser.add_argument("--partitions", type=int, default=100_000, help="partitions: one file each")
     parser.add_argument("--scale", type=float, default=1.0, help="tpch: 1 is a gigabyte")
     parser.add_argument("--repeats", type=int, default=3, help="tpch: warm passes")
+    parser.add_argument("--column-cache", type=int, default=1024, help="tpch: MiB of Benteng's memory that keep decoded columns")
     options = parser.parse_args()
-    os.environ.update(ENVIRONMENT.get(options.line, {}))
+    if options.line == "tpch":
+        os.environ.update(tpch.environment(options))
     with tempfile.TemporaryDirectory(prefix="benteng-lake.") as scratch:
         options.scratch = Path(scratch)
         with Benteng().start(Path(scratch) / "site") as site:

@@ -24,15 +24,16 @@ from .site import Tables
 
 TABLES = ["customer", "lineitem", "nation", "orders", "part", "partsupp", "region", "supplier"]
 DATAFUSION = "55.0.0"
-# What one query may hold, for each of the three.
+# What each of the three may hold: for one query, and for what it keeps between queries.
 MEMORY_MIB = 2048
 CORES = 2
 UNITS = {"ns": 1e-9, "µs": 1e-6, "ms": 1e-3, "s": 1.0}
 
 
-def environment() -> dict[str, str]:
-    """Limits of the nodes: a query may hold half of what all may."""
-    return {"BENTENG_LIMITS__SQL_MIB": str(2 * MEMORY_MIB)}
+def environment(options) -> dict[str, str]:
+    """Limits of the nodes: kept columns go off the memory of a query, which may hold half of what all may."""
+    return {"BENTENG_LIMITS__SQL_MIB": str(2 * (MEMORY_MIB - options.column_cache)),
+            "BENTENG_LIMITS__COLUMN_CACHE_MIB": str(options.column_cache)}
 
 
 def run(tables: Tables, options) -> list[str]:
@@ -44,8 +45,8 @@ def run(tables: Tables, options) -> list[str]:
     fill(tables, scratch / "generated")
     copy_out(tables, files)
     need_datafusion()
-    print(f"TPC-H at scale {options.scale}, {CORES} cores, {MEMORY_MIB} MiB a query; seconds: cold, and the median of "
-          f"{options.repeats} warm ones", flush=True)
+    print(f"TPC-H at scale {options.scale}, {CORES} cores, {MEMORY_MIB} MiB each, of which Benteng has {options.column_cache} "
+          f"for decoded columns; seconds: cold, and the median of {options.repeats} warm ones", flush=True)
     figures, answers = {}, {}
     with contextlib.ExitStack() as sides:
         pools = {}
@@ -60,7 +61,7 @@ def run(tables: Tables, options) -> list[str]:
         # finds the files again and does not count.
         for turn in range(options.repeats + 1):
             for name, pool in pools.items():
-                seconds, _ = pool.apply(ask_all, (queries,))
+                seconds, answers[f"{name}, warm pass {turn},"] = pool.apply(ask_all, (queries,))
                 if turn > 0:
                     for taken, warm in zip(figures[name], seconds):
                         taken.append(warm)
@@ -226,7 +227,7 @@ def told(figures: dict, answers: dict, tables: Tables) -> list[str]:
     for (peer, when), all_of_it in ratios.items():
         mean = math.exp(statistics.fmean(map(math.log, all_of_it)))
         print(f"{when}: Benteng takes {mean:.2f} times as long as {peer} (geometric mean)")
-    return [f"Q{number + 1}: {name} answers otherwise than DuckDB" for name in figures for number in range(len(answers[name]))
+    return [f"Q{number + 1}: {name} answers otherwise than DuckDB" for name in answers for number in range(len(answers[name]))
             if not same(answers[name][number], answers["duckdb"][number])]
 
 
@@ -234,7 +235,10 @@ def spent(connection, sql: str) -> str:
     """The operators that compute the longest, and their share."""
     plan = "\n".join(str(cell) for row in connection.execute(f"EXPLAIN ANALYZE {sql}") for cell in row)
     parts: Counter[str] = Counter()
-    for operator, number, unit in re.findall(r"(\w+Exec)\b[^\n]*?elapsed_compute=([\d.]+)(ns|µs|ms|s)\b", plan):
-        parts[operator.removesuffix("Exec")] += float(number) * UNITS[unit]
+    for operator, said in re.findall(r"(\w+)Exec\b([^\n]*)", plan):
+        # What a source calls its computing leaves out unpacking and decoding.
+        metric = "time_elapsed_processing" if operator == "DataSource" else "elapsed_compute"
+        if found := re.search(rf"{metric}=([\d.]+)(ns|µs|ms|s)\b", said):
+            parts[operator] += float(found[1]) * UNITS[found[2]]
     whole = sum(parts.values()) or 1.0
     return ", ".join(f"{operator} {100 * one / whole:.0f} %" for operator, one in parts.most_common(3))

@@ -98,6 +98,7 @@ pub(crate) struct LimitsSection {
     pub(crate) kv_write_buffer_mib: u32,
     pub(crate) requests_mib: u32,
     pub(crate) sql_mib: u32,
+    pub(crate) column_cache_mib: u32,
     pub(crate) ingest_mib: u32,
     pub(crate) tag_values: u32,
     pub(crate) queries: Vec<String>,

@@ -393,6 +393,7 @@ fn lake_options(config: &Config) -> LakeOptions {
     let mut options = LakeOptions::small(config.node.data_dir.join("spill"));
     options.memory = mib(config.limits.sql_mib);
     options.query_memory = options.memory / 2;
+    options.column_cache = mib(config.limits.column_cache_mib);
     // Each was read when the configuration was.
     options.roles = config.limits.queries.iter().filter_map(|bounds| bounds.parse().ok()).collect();
     options

@@ -151,6 +151,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key(
         "limits",
+        "column_cache_mib",
+        Kind::Number(0, 1 << 20),
+        "32",
+        "Decoded columns of tables that are asked for again, MiB; 0: none are kept.",
+    ),
+    key(
+        "limits",
         "ingest_mib",
         Kind::Number(32, 1 << 20),
         "32",

@@ -24,6 +24,7 @@ use datafusion::error::Result as EngineResult;
 use datafusion::execution::SessionState;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
+use datafusion::physical_expr_adapter::DefaultPhysicalExprAdapterFactory;
 use datafusion::physical_plan::{ExecutionPlan, Partitioning};
 use datafusion::sql::sqlparser::ast::{
     FunctionArg, Ident, ObjectName, Statement, TableAlias, TableFactor, VisitorMut,
@@ -34,7 +35,7 @@ use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 
 use crate::glob::Pattern;
 use crate::session::{Catalogs, planned};
-use crate::{Error, Result, Walk, multiset};
+use crate::{Error, Result, Walk, multiset, nan};
 
 pub(crate) use arguments::{Call, split};
 
@@ -248,6 +249,11 @@ impl TableProvider for FilesTable {
             .with_projection_indices(projection.cloned())?
             .with_limit(limit.filter(|_| filters.is_empty()))
             .with_output_partitioning(whole)
+            .with_expr_adapter(Some(nan::heeded(
+                Arc::new(DefaultPhysicalExprAdapterFactory),
+                &self.schema,
+                |_| true,
+            )))
             .build();
         self.format.create_physical_plan(state, config).await
     }

@@ -21,7 +21,7 @@ use crate::memory::{NodeMemory, QueryPool};
 use crate::queries::{Queries, QueryLimits};
 use crate::spill::Spill;
 use crate::system::SystemSchema;
-use crate::tables::{ByRange, Implied, Tables};
+use crate::tables::{ByRange, Implied, Reuse, Sorted, Tables};
 use crate::viewed::Viewed;
 use crate::{
     GroupSource, LakeSession, ObjectLayer, QueryRuntime, Result, RoleLimits, StoreSource, SystemSource,
@@ -47,6 +47,8 @@ pub struct LakeOptions {
     pub memory: usize,
     /// Bytes of memory for one query; it spills beyond.
     pub query_memory: usize,
+    /// Bytes of memory for decoded columns of tables, which queries share.
+    pub column_cache: usize,
     /// Threads for queries, and partitions of a query.
     pub threads: usize,
     /// What queries of users with these roles may take.
@@ -61,6 +63,7 @@ impl LakeOptions {
             spill_quota: 10 << 30,
             memory: 128 << 20,
             query_memory: 64 << 20,
+            column_cache: 32 << 20,
             threads: std::thread::available_parallelism().map_or(2, usize::from),
             roles: Vec::new(),
         }
@@ -90,7 +93,7 @@ impl Lake {
     /// Errors: the spill directory cannot be prepared, threads cannot be started.
     pub fn open(host: &Host, objects: Objects, group: Group, options: LakeOptions) -> Result<Lake> {
         let cache = u64::try_from(options.memory / 4).unwrap_or(u64::MAX);
-        let tables = Tables::new(host, objects.clone(), group.clone(), cache);
+        let tables = Tables::new(host, objects.clone(), group.clone(), cache, options.column_cache);
         Lake::made(host, Arc::new(ObjectLayer(objects)), Arc::new(GroupSource(group)), Some(tables), options)
     }
 
@@ -167,6 +170,10 @@ impl Lake {
         let mut rules = PhysicalOptimizer::new().rules;
         rules.insert(0, Arc::new(Implied));
         rules.insert(1, Arc::new(ByRange));
+        rules.insert(2, Arc::new(Sorted));
+        if let Some(tables) = &self.0.tables {
+            rules.push(Arc::new(Reuse(tables.clone())));
+        }
         let state = SessionStateBuilder::new().with_config(config).with_default_features();
         let context = SessionContext::new_with_state(state.with_physical_optimizer_rules(rules).build());
         context.register_catalog(CATALOG, Arc::clone(&self.0.catalog) as Arc<dyn CatalogProvider>);

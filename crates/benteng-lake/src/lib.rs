@@ -31,6 +31,7 @@ mod last_write; // tables in which the last write wins
 mod memory; // how much a query and the node may hold
 mod merge; // MERGE
 mod multiset; // EXCEPT ALL, INTERSECT ALL
+mod nan; // what the bounds of Parquet leave out
 mod queries; // what runs, and what it may take
 mod retain; // rows that a table keeps no longer
 mod rollup; // what rows add up to, per minute, hour or day

@@ -1,6 +1,6 @@
 //! Iceberg tables: the catalogue on the site's state, reads through DataFusion, writes and commits (L1 to L5).
 //!
-//! Down: `names` (a table by name) -> `catalog` -> `cache` -> `provider` -> `prune` -> `reader` -> objects.
+//! Down: `names` (a table by name) -> `catalog` -> `cache` -> `provider` -> `prune` -> `decoded` -> `reader` -> objects.
 //! Writes: `provider` -> `write` (partitions, Parquet) -> `produce` (manifests, snapshot) -> `work` (until COMMIT) ->
 //! `commit` (one command).
 //!
@@ -13,6 +13,7 @@ mod catalog; // tables as one statement sees them
 mod clean; // files that nothing names
 mod cluster; // rows partition by partition
 mod commit; // new metadata, one command
+mod decoded; // column chunks that are asked for again
 mod deletes; // rows that other engines have deleted
 mod expire; // old states
 mod gather; // few manifests rather than many
@@ -34,6 +35,7 @@ mod ranges; // what groups lie between
 mod reader; // data files by the id of their bytes
 mod rebase; // appends of other engines, from an older state
 mod register; // tables whose files are there already
+mod sorted; // the order of rows within files
 mod spaces; // namespaces
 mod stage; // tables that other engines create, and where
 mod transact; // several tables at once
@@ -47,6 +49,7 @@ pub(crate) use by_range::ByRange;
 pub use catalog::{Catalog, Table, Tables};
 pub(crate) use catalog::{PUBLIC, called, is_data};
 pub use commit::{NewTable, TableChange, namespace_location};
+pub(crate) use decoded::Reuse;
 pub(crate) use deletes::{Files, Places};
 pub(crate) use expire::Kept;
 pub(crate) use hot::Absorbed;
@@ -56,6 +59,7 @@ pub(crate) use names::{IN_FILES, Moment, namespace};
 pub(crate) use past::{Past, split as split_past};
 pub use past::{TIMESTAMP_AS_OF, VERSION_AS_OF};
 pub(crate) use provider::{IcebergTable, PLACE, write_rows};
+pub(crate) use sorted::Sorted;
 pub use types::{SHOWN_AS, uuid_of};
 pub(crate) use types::{scalar, seen, to_iceberg};
 pub(crate) use views::DIALECT;

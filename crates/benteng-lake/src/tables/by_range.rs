@@ -278,6 +278,7 @@ fn from_sources(plan: &Plan, by: &dyn Fn(&Plan) -> Option<Plan>) -> Result<Optio
     })
 }
 
-fn with_inputs(plan: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
+/// The same node of a plan over other inputs.
+pub(super) fn with_inputs(plan: &Plan, inputs: Vec<Plan>) -> Result<Plan> {
     Arc::clone(plan).replace_children(inputs, ReplaceChildrenOptions::new(ChildrenPropertiesMode::Recompute))
 }

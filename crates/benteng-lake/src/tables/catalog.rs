@@ -11,6 +11,7 @@ use futures::future::BoxFuture;
 use iceberg::spec::{ManifestContentType, ManifestEntry, ManifestFile, TableMetadata};
 
 use super::cache::Cache;
+use super::decoded::Chunks;
 use super::jobs::{Jobs, Live};
 use super::turns::Turns;
 use super::work::{Own, Work};
@@ -32,6 +33,7 @@ pub(crate) struct Inner {
     pub(crate) objects: Objects,
     pub(crate) group: Group,
     pub(crate) cache: Cache,
+    pub(crate) chunks: Chunks,
     pub(crate) turns: Turns,
     /// Writes of this process that nothing names yet.
     pub(crate) live: Arc<Live>,
@@ -44,10 +46,19 @@ impl std::fmt::Debug for Tables {
 }
 
 impl Tables {
-    /// Over the object layer and the site's state; `cache`: bytes for metadata, manifests and footers.
-    pub(crate) fn new(host: &Host, objects: Objects, group: Group, cache: u64) -> Tables {
-        let (host, cache) = (host.clone(), Cache::new(cache));
-        Tables(Arc::new(Inner { host, objects, group, cache, turns: Turns::default(), live: Arc::default() }))
+    /// Over the object layer and the site's state; `cache`: bytes for metadata, manifests and footers; `chunks`: for
+    /// decoded column chunks.
+    pub(crate) fn new(host: &Host, objects: Objects, group: Group, cache: u64, chunks: usize) -> Tables {
+        let (host, cache, chunks) = (host.clone(), Cache::new(cache), Chunks::new(chunks));
+        Tables(Arc::new(Inner {
+            host,
+            objects,
+            group,
+            cache,
+            chunks,
+            turns: Turns::default(),
+            live: Arc::default(),
+        }))
     }
 
     /// The catalogue at or after everything that was acknowledged before the call (I2).

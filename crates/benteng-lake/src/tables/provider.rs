@@ -3,7 +3,6 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use arrow::compute::SortOptions;
 use arrow::datatypes::{DataType, Field, FieldRef, Schema, SchemaRef};
 use async_trait::async_trait;
 use benteng_identity::Action;
@@ -21,27 +20,27 @@ use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
 use datafusion::logical_expr::dml::InsertOp;
 use datafusion::logical_expr::{Expr, TableProviderFilterPushDown, TableType};
-use datafusion::physical_expr::expressions::Column;
-use datafusion::physical_expr::{LexRequirement, PhysicalSortRequirement};
 use datafusion::physical_plan::empty::EmptyExec;
 use datafusion::physical_plan::metrics::MetricBuilder;
 use datafusion::physical_plan::union::UnionExec;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan};
 use datafusion::scalar::ScalarValue;
 use futures::TryStreamExt;
-use iceberg::spec::{DataFile, DataFileFormat, Datum, ManifestFile, NullOrder, SortDirection, Transform};
+use iceberg::spec::{DataFile, DataFileFormat, Datum, ManifestFile};
 use parquet::arrow::RowNumber;
 use roaring::RoaringTreemap;
 
 use super::by_id::ById;
 use super::catalog::{Table, is_data};
+use super::decoded::Reusable;
 use super::deletes::{self, Constants, Files};
 use super::hot::HotRowsExec;
 use super::reader::Readers;
+use super::sorted::{self, Order};
 use super::write::Writer;
 use super::{prune, types};
 use crate::rollup::Rollup;
-use crate::{Error, Result};
+use crate::{Error, Result, nan};
 
 /// Columns that say where a row stands: the number of its file among the snapshot's, and its place within.
 pub(crate) const PLACE: [&str; 2] = ["$file", "$row"];
@@ -199,26 +198,18 @@ impl IcebergTable {
             Arc::make_mut(known).column_statistics.extend(rows);
         }
         out.extensions.insert(opened);
+        if let Some(id) = file.sort_order_id()
+            && let Some(order) = Order::of(&self.table.metadata, self.columns.file_schema())
+            && order.id == id
+        {
+            out.extensions.insert(order);
+        }
         if let Some(deleted) = deleted {
             out.extensions.insert(deletes::left(file.record_count(), deleted));
+        } else if self.only.is_none() {
+            out.extensions.insert(Reusable);
         }
         Ok(out)
-    }
-
-    /// The order that rows are to have within files: as the table's sort order says it of plain columns.
-    fn order(&self) -> Option<LexRequirement> {
-        let (metadata, columns) = (&self.table.metadata, self.columns.file_schema());
-        let fields = metadata.default_sort_order().fields.iter();
-        let wanted = fields.take_while(|field| field.transform == Transform::Identity).filter_map(|field| {
-            let name = metadata.current_schema().name_by_field_id(field.source_id)?;
-            let column = Column::new(name, columns.index_of(name).ok()?);
-            let options = SortOptions {
-                descending: field.direction == SortDirection::Descending,
-                nulls_first: field.null_order == NullOrder::First,
-            };
-            Some(PhysicalSortRequirement::new(Arc::new(column), Some(options)))
-        });
-        LexRequirement::new(wanted)
     }
 
     /// What the manifest says of a file. Bounds are bounds: a value of them need not be there. Those of constants are
@@ -330,7 +321,8 @@ impl TableProvider for IcebergTable {
             return Err(Error::NotSupported { what, instead: "use TRUNCATE or DELETE, then INSERT" }.into());
         }
         let sink = Appending { table: self.table.clone(), schema: Arc::clone(self.columns.file_schema()) };
-        Ok(Arc::new(DataSinkExec::new(input, Arc::new(sink), self.order())))
+        let order = sorted::wanted(&self.table.metadata, self.columns.file_schema());
+        Ok(Arc::new(DataSinkExec::new(input, Arc::new(sink), order.map(Into::into))))
     }
 }
 
@@ -354,6 +346,10 @@ impl IcebergTable {
         let wanted: Vec<(i32, &DataFile)> = wanted.map(|(number, (file, _))| (number, file)).collect();
         let numbers = wanted.iter().filter_map(|(number, _)| usize::try_from(*number).ok());
         let deleted = all.deleted(&self.table, &state.runtime_env().memory_pool, numbers).await?;
+        let adapter = nan::heeded(Arc::new(ById), schema, |column| {
+            let id = types::field_id(column).unwrap_or_default();
+            wanted.iter().any(|(_, file)| !prune::bounded(file, id, column))
+        });
         let mut files = Vec::new();
         for (number, file) in wanted {
             let deleted = deleted.get(&number);
@@ -392,7 +388,7 @@ impl IcebergTable {
             .with_statistics(known)
             .with_projection_indices(projection.cloned())?
             .with_limit(limit.filter(|_| filters.is_empty()))
-            .with_expr_adapter(Some(Arc::new(ById)))
+            .with_expr_adapter(Some(adapter))
             .build();
         Ok(Some(DataSourceExec::from_data_source(config)))
     }

@@ -98,10 +98,12 @@ pub(crate) async fn columns(
     Ok(batches.map(move |batch| chosen(batch.map_err(DataFusionError::from)?)).boxed())
 }
 
-struct Reader {
-    file: File,
-    cache: Cache,
-    metrics: ParquetFileMetrics,
+/// The bytes and the footer of one file.
+#[derive(Clone)]
+pub(super) struct Reader {
+    pub(super) file: File,
+    pub(super) cache: Cache,
+    pub(super) metrics: ParquetFileMetrics,
 }
 
 async fn read(file: &File, range: Range<u64>) -> Result<Bytes> {

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use super::catalog::Table;
 use super::cluster::Cluster;
 use super::partition::{Part, Splitter};
+use super::sorted::{Order, Watch};
 use super::{Tables, types};
 use crate::upload::{Upload, parquet_properties};
 use crate::{Error, Result};
@@ -161,6 +162,7 @@ struct Open {
     bytes: u64,
     /// NaNs of each column: bounds say nothing of them.
     nans: HashMap<i32, u64>,
+    order: Watch,
 }
 
 impl Open {
@@ -175,7 +177,8 @@ impl Open {
         let writer = writer.map_err(datafusion::error::DataFusionError::from)?;
         let bucket = tables.0.objects.bucket(&table.row.bucket).await?;
         let upload = Upload::start(tables.0.objects.clone(), bucket, key.clone());
-        Ok(Open { writer, key, upload, bytes: 0, nans: HashMap::new() })
+        let order = Watch::new(Order::of(&table.metadata, schema));
+        Ok(Open { writer, key, upload, bytes: 0, nans: HashMap::new(), order })
     }
 
     async fn write(&mut self, rows: &RecordBatch) -> Result<()> {
@@ -193,6 +196,7 @@ impl Open {
                 *self.nans.entry(id).or_default() += u64::try_from(nans).unwrap_or(u64::MAX);
             }
         }
+        self.order.see(rows)?;
         self.writer.write(rows).map_err(datafusion::error::DataFusionError::from)?;
         self.send().await
     }
@@ -209,9 +213,9 @@ impl Open {
         let footer = self.writer.finish().map_err(engine)?;
         self.writer.sync().map_err(datafusion::error::DataFusionError::from)?;
         self.send().await?;
-        let Open { key, upload, bytes, nans, .. } = self;
+        let Open { key, upload, bytes, nans, order, .. } = self;
         upload.end().await?;
-        data_file(table, &key, partition, &footer, (bytes, nans))
+        data_file(table, &key, partition, &footer, (bytes, nans), order.order_id())
     }
 }
 
@@ -222,6 +226,7 @@ fn data_file(
     partition: Struct,
     footer: &ParquetMetaData,
     (bytes, nans): (u64, HashMap<i32, u64>),
+    order: Option<i32>,
 ) -> Result<DataFile> {
     let schema = types::to_arrow(table.metadata.current_schema())?;
     let said = DFParquetMetadata::statistics_from_parquet_metadata(footer, &schema)?;
@@ -257,7 +262,11 @@ fn data_file(
             .dictionary_page_offset()
             .map_or(column.data_page_offset(), |at| at.min(column.data_page_offset()))
     });
-    let file = DataFileBuilder::default()
+    let mut file = DataFileBuilder::default();
+    if let Some(id) = order {
+        file.sort_order_id(id);
+    }
+    let file = file
         .content(DataContentType::Data)
         .file_path(format!("s3://{}/{key}", table.row.bucket))
         .file_format(DataFileFormat::Parquet)
