@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
 use benteng_host::{Clock, Fut, Host, Kv, probe, witness, witnessed};
-use benteng_journal::{Journal, NoCipher, OnDamage, Options, Place, ReleaseOrder, Replay, SegmentNo};
+use benteng_journal::{
+    Batches, Journal, NoCipher, OnDamage, Options, Place, ReleaseOrder, Replay, SegmentNo,
+};
 use benteng_meta::ids::{ChunkId, StoreId};
 use bytes::Bytes;
 use tracing::error;
@@ -101,6 +103,7 @@ impl Store {
             let journal_options = Options {
                 segment_bytes: options.segment_bytes,
                 spares: options.spares,
+                expected: Batches::Large,
                 queue_bytes: options.queue_bytes,
                 batch_bytes: options.batch_bytes,
                 replay: Replay::TagsOnly,

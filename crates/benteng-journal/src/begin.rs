@@ -16,7 +16,7 @@ use crate::base::{Base, Closed};
 use crate::cipher::{RecordCipher, SegmentCipher};
 use crate::encode::{Encoder, Stored};
 use crate::fatal::{must, sync_dir};
-use crate::options::Options;
+use crate::options::{Batches, Options};
 use crate::record::{Life, Place, Position, SegmentNo, crc32c, flag, own, stored_len};
 use crate::segment::{HEADER_BYTES, SegmentHeader, segment_name, unfinished_name};
 use crate::spares::{Spare, Spares};
@@ -199,6 +199,10 @@ impl Ground {
         parts: Vec<Bytes>,
     ) -> benteng_host::Result<()> {
         let file = &candidate.file;
+        if number == SegmentNo(1) && self.options.expected == Batches::Small {
+            // No keeper has prepared the first one, and nobody waits for a record yet.
+            self.only_full(file.zero(0, candidate.limit).await).await?;
+        }
         let written = file.write_at(0, vec![header.encode()]).await;
         self.only_full(written).await?;
         // K1: the salt is durable before anything is sealed under it.

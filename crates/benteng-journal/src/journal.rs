@@ -151,9 +151,7 @@ impl Journal {
 
             let (errands_tx, errands) = unbounded_channel();
             let stats = Arc::new(Stats::new(&dir));
-            let (segment_bytes, target) = (options.segment_bytes, options.spares);
-            let spares = Spares::new(host.clone(), &dir, segment_bytes, target, stats.clone(), errands_tx);
-            let spares = Arc::new(spares);
+            let spares = Arc::new(Spares::new(host.clone(), &dir, &options, stats.clone(), errands_tx));
             spares.adopt(&found.spares).await?;
             let table = Arc::new(Table::new(host.disk.clone(), &dir, store, cipher.clone()));
             let ground = Ground {

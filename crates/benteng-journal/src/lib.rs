@@ -35,7 +35,7 @@ mod writer; // the one task that writes (J1)
 pub use cipher::{NoCipher, RecordCipher, SegmentCipher, Unauthentic};
 pub use error::Error;
 pub use journal::{Journal, Opened, Pending, Release, Replayed, SegmentInfo};
-pub use options::{Carry, OnDamage, Options, ReleaseOrder, Replay, Sticky};
+pub use options::{Batches, Carry, OnDamage, Options, ReleaseOrder, Replay, Sticky};
 pub use record::{Body, Place, Record, SegmentNo};
 pub use recover::Damage;
 pub use stats::Counters;

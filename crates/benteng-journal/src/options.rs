@@ -11,8 +11,10 @@ pub struct Options {
     /// Size to which segments are preallocated, in bytes; at least 16 KiB. One record
     /// larger than a segment gets a segment of its own size.
     pub segment_bytes: u64,
-    /// Zeroed segments kept ready: room that a full device cannot take away (O6).
+    /// Segments kept ready: room that a full device cannot take away (O6).
     pub spares: usize,
+    /// What segments are prepared for until the journal has seen batches of its own.
+    pub expected: Batches,
     /// Bound of what is submitted and not yet durable, in bytes; beyond it `submit` waits.
     pub queue_bytes: u64,
     /// Bound of one batch (one fsync), in bytes; a larger record is a batch of its own.
@@ -36,6 +38,7 @@ impl Default for Options {
         Options {
             segment_bytes: 64 << 20,
             spares: 1,
+            expected: Batches::Small,
             queue_bytes: 16 << 20,
             batch_bytes: 4 << 20,
             claim_after: Duration::from_millis(10),
@@ -63,6 +66,15 @@ impl Options {
         self.batch_bytes = self.batch_bytes.clamp(4 << 10, MAX_RECORD_BYTES);
         self
     }
+}
+
+/// How much one sync covers, as a rule.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Batches {
+    /// Segments are zeroed beforehand, so that syncs write no metadata.
+    Small,
+    /// Segments are only allocated: to write every byte twice would cost more.
+    Large,
 }
 
 /// What `open` hands to the visitor.

@@ -12,6 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 use tracing::warn;
 
 use crate::fatal::sync_dir;
+use crate::options::{Batches, Options};
 use crate::segment::{HEADER_BYTES, SegmentHeader, spare_name, unfinished_name};
 use crate::stats::{Counters, Stats};
 
@@ -38,6 +39,7 @@ pub(crate) struct Spares {
     dir: PathBuf,
     segment_bytes: u64,
     target: usize,
+    expected: Batches,
     /// Tells how large batches are.
     stats: Arc<Stats>,
     ready: Mutex<Vec<Spare>>,
@@ -51,6 +53,8 @@ const SLICE_BYTES: u64 = 1 << 20;
 const REST: u32 = 3;
 /// A segment that fewer batches fill is only allocated.
 const BATCHES_MIN: u64 = 256;
+/// And one for batches beyond this: so many zeros take as long as the metadata of a sync.
+const SMALL_BYTES_MAX: u64 = 128 << 10;
 /// Released segments that are kept beyond the target: a journal that gives back what it takes then neither zeroes new
 /// files nor has the device discard old ones, and either holds up every sync on it. Two: uploads and
 /// removals come in turns.
@@ -69,12 +73,21 @@ impl Spares {
     pub(crate) fn new(
         host: Host,
         dir: &Path,
-        segment_bytes: u64,
-        target: usize,
+        options: &Options,
         stats: Arc<Stats>,
         errands: UnboundedSender<Errand>,
     ) -> Spares {
-        Spares { host, dir: dir.to_owned(), segment_bytes, target, stats, ready: Mutex::default(), errands }
+        let &Options { segment_bytes, spares: target, expected, .. } = options;
+        Spares {
+            host,
+            dir: dir.to_owned(),
+            segment_bytes,
+            target,
+            expected,
+            stats,
+            ready: Mutex::default(),
+            errands,
+        }
     }
 
     fn count(&self) -> usize {
@@ -191,7 +204,8 @@ impl Spares {
         let made = async {
             let file = disk.open(&unfinished, Open::CreateNew).await?;
             let mut at = 0;
-            if few_batches_fill(self.segment_bytes, before, &self.stats.counters()) {
+            let seen = batches_between(self.segment_bytes, before, &self.stats.counters());
+            if seen.unwrap_or(self.expected) == Batches::Large {
                 file.allocate(0, self.segment_bytes).await?;
                 file.sync_data().await?;
                 at = self.segment_bytes;
@@ -278,10 +292,10 @@ impl Spares {
     }
 }
 
-/// Whether batches like those between two counts fill a segment of `bytes` with few syncs.
-fn few_batches_fill(bytes: u64, before: &Counters, now: &Counters) -> bool {
-    let batches = now.batches - before.batches;
-    batches > 0 && (now.bytes - before.bytes) / batches > bytes / BATCHES_MIN
+/// What the batches between two counts were to a segment of `bytes`; `None`: there were none.
+fn batches_between(bytes: u64, before: &Counters, now: &Counters) -> Option<Batches> {
+    let mean = (now.bytes - before.bytes).checked_div(now.batches - before.batches)?;
+    Some(if mean > SMALL_BYTES_MAX.min(bytes / BATCHES_MIN) { Batches::Large } else { Batches::Small })
 }
 
 #[cfg(test)]
@@ -289,19 +303,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn segments_are_zeroed_for_small_batches_and_where_nothing_is_known() {
+    fn batches_are_judged_by_those_since_the_last_spare() {
         let count = |batches, bytes| Counters { batches, bytes, ..Counters::default() };
         let before = count(10, 1 << 30);
-        let check = |batches, bytes, expected| {
-            let now = count(before.batches + batches, before.bytes + bytes);
-            assert_eq!(
-                few_batches_fill(256 << 20, &before, &now),
-                expected,
-                "{batches} batches, {bytes} bytes"
-            );
+        let judged = |segment, batches, bytes| {
+            batches_between(segment, &before, &count(before.batches + batches, before.bytes + bytes))
         };
-        check(0, 0, false);
-        check(1000, 64 << 20, false);
-        check(16, 64 << 20, true);
+        assert_eq!(judged(256 << 20, 0, 0), None);
+        assert_eq!(judged(256 << 20, 1024, 64 << 20), Some(Batches::Small));
+        assert_eq!(judged(256 << 20, 256, 64 << 20), Some(Batches::Large));
+        assert_eq!(judged(1 << 20, 1024, 64 << 20), Some(Batches::Large), "sixteen fill the segment");
     }
 }
