@@ -22,8 +22,8 @@ const VALUE_VERSION: u8 = 1;
 const HEADER: usize = 1 + 4 + NONCE;
 const RAW: u8 = 0;
 const LZ4: u8 = 1;
-/// Below this length LZ4 gains nothing over its own length field.
-const COMPRESS_MIN: usize = 64;
+/// Shorter rows are ids, digests and times: LZ4 would clear its table for each, and gain nothing.
+const COMPRESS_MIN: usize = 128;
 /// No value of the metadata comes near; more is damage that happens to authenticate.
 const PLAIN_MAX: usize = 256 * 1024 * 1024;
 /// A byte of an LZ4 block stands for so many at most.

@@ -247,14 +247,11 @@ fn remember(tx: &mut Tx<'_>, id: CommandId, outcome: &Outcome, now: Now) -> Resu
 
 /// Lets the oldest answers go, twice as many as came since the last time at most: the work is bounded.
 fn forget_answers(tx: &mut Tx<'_>, clock: &mut ClockRow, now: Now) -> Result<()> {
-    let from = key::from_seq(key::Table::AnswerOrder, clock.queues.answers);
-    let end = benteng_host::prefix_end(&key::table(key::Table::AnswerOrder));
-    let queue: Vec<(Bytes, Mark)> = tx.range(&from, &end, FORGET_MAX)?;
-    let queue = queue.into_iter().filter_map(|(order, Mark)| {
-        let (seq, id) = key::split_seq(&order)?;
-        Some((order, seq, key::answer(CommandId(uuid::Uuid::from_bytes(id)))))
-    });
-    let queue: Vec<_> = queue.collect();
+    // While the oldest stays all do, as in the first minutes of any burst.
+    if clock.answers <= ANSWERS_MAX && expired(tx, &oldest(tx, clock, 1)?, now)? == 0 {
+        return Ok(());
+    }
+    let queue = oldest(tx, clock, FORGET_MAX)?;
     let expired = expired(tx, &queue, now)?;
     for (place, (order, seq, old)) in queue.into_iter().enumerate() {
         let crowded = clock.answers > ANSWERS_MAX;
@@ -270,6 +267,18 @@ fn forget_answers(tx: &mut Tx<'_>, clock: &mut ClockRow, now: Now) -> Result<()>
         clock.queues.answers = seq;
     }
     Ok(())
+}
+
+/// The `limit` oldest answers: key in the order, place in the history, key of the answer.
+fn oldest(tx: &Tx<'_>, clock: &ClockRow, limit: usize) -> Result<Vec<(Bytes, StateSeq, Bytes)>> {
+    let from = key::from_seq(key::Table::AnswerOrder, clock.queues.answers);
+    let end = benteng_host::prefix_end(&key::table(key::Table::AnswerOrder));
+    let queue: Vec<(Bytes, Mark)> = tx.range(&from, &end, limit)?;
+    let queue = queue.into_iter().filter_map(|(order, Mark)| {
+        let (seq, id) = key::split_seq(&order)?;
+        Some((order, seq, key::answer(CommandId(uuid::Uuid::from_bytes(id)))))
+    });
+    Ok(queue.collect())
 }
 
 /// How many of the first answers in the order of their age are too old. Site time never falls: a few looks tell.

@@ -113,12 +113,12 @@ pub fn table(table: Table) -> Bytes {
 
 /// The only row of [`Table::Site`].
 pub fn site() -> Bytes {
-    table(Table::Site)
+    Bytes::from_static(&[Table::Site as u8])
 }
 
 /// The only row of [`Table::Clock`].
 pub fn clock() -> Bytes {
-    table(Table::Clock)
+    Bytes::from_static(&[Table::Clock as u8])
 }
 
 /// A node.
