@@ -38,6 +38,7 @@ pub(crate) fn small() -> Options {
     Options {
         segment_bytes: 24 << 10,
         spares: 1,
+        expected: crate::Batches::Small,
         queue_bytes: 64 << 10,
         batch_bytes: 8 << 10,
         claim_after: Duration::from_millis(10),

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use benteng_host::Open;
 use benteng_journal::{
-    Body, Carry, Error, Journal, NoCipher, OnDamage, Options, Record, ReleaseOrder, Replay, SegmentNo, Sticky,
+    Batches, Body, Carry, Error, Journal, NoCipher, OnDamage, Options, Record, ReleaseOrder, Replay,
+    SegmentNo, Sticky,
 };
 use bytes::Bytes;
 use uuid::Uuid;
@@ -26,6 +27,7 @@ fn options(on_damage: OnDamage) -> Options {
     Options {
         segment_bytes: 16 << 10,
         spares: 0,
+        expected: Batches::Small,
         queue_bytes: 64 << 10,
         batch_bytes: 8 << 10,
         claim_after: Duration::from_millis(10),
