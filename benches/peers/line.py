@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,7 +33,8 @@ def warm(bench: Path, site: Site) -> None:
     """Some requests that nobody measures: a system may make its volumes when the first object comes."""
     for line in LINES.values():
         for op in ("put", "delete"):
-            run(bench, site, line, op, "warm/", 60, "--requests", str(2 * line.clients))
+            if said := run(bench, site, line, op, "warm/", 60, "--requests", str(2 * line.clients))["errors"]:
+                print(f"{site.name} warms up: {said}", file=sys.stderr)
 
 
 def load(bench: Path, site: Site, line: Line, seconds: int) -> Iterator[dict]:

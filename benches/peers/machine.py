@@ -1,6 +1,7 @@
 """The machine under the systems: the same for each of them, and what its disk takes without any."""
 
 import os
+import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -39,4 +40,6 @@ def bare_disk(folder: Path, seconds: int) -> float:
 
     with ThreadPoolExecutor(COPIES) as writers:
         written = sum(writers.map(write, range(COPIES)))
-    return written / COPIES / MIB / (time.monotonic() - began)
+    took = time.monotonic() - began
+    shutil.rmtree(folder)
+    return written / COPIES / MIB / took
