@@ -1,15 +1,17 @@
 //! The write path: body -> cuts of 4 MiB -> digests and seal -> copies -> what a command names.
 //!
-//! While one chunk is on its way to its holders the next is cut, hashed and sealed: two chunks
-//! of a request are in memory, admitted by bytes.
+//! While one chunk is on its way to its holders the next is cut, hashed, sealed and sent after it, so that
+//! disks find work when they have synced. Two chunks of a request are in memory, admitted by bytes.
 
 use std::sync::Arc;
 
-use benteng_host::{compute, random_array, random_u64};
+use benteng_host::{Fut, compute, random_array, random_u64};
 use benteng_keys::{Dek, Last, Sealer};
 use benteng_meta::ids::*;
 use benteng_meta::{Checksum, ChecksumKind};
 use bytes::Bytes;
+use futures::TryStreamExt;
+use futures::stream::FuturesOrdered;
 
 use crate::body::{Cut, Cutter};
 use crate::budget::Permit;
@@ -22,6 +24,8 @@ use crate::{BodyIn, Error, Result, SentChecksum};
 
 /// Hashing and sealing of more than this leaves the runtime's threads.
 const OFFLOAD: usize = 64 << 10;
+/// Chunks of one request that are in memory at once (design §2).
+const CHUNKS_HELD: usize = 2;
 
 /// What is written, and what the client says of it.
 pub(crate) struct Incoming {
@@ -147,6 +151,41 @@ struct Ready {
     last: Last,
 }
 
+/// The chunks of a body that were sent. They go on only while one of its calls is awaited.
+#[derive(Default)]
+struct Flight {
+    flying: FuturesOrdered<Fut<Result<Durable>>>,
+    /// Durable copies of the chunks before those, in order.
+    landed: Vec<Durable>,
+}
+
+impl Flight {
+    fn send(&mut self, core: Arc<Core>, chunk: Chunk, permit: Permit) {
+        self.flying.push_back(Box::pin(async move {
+            // Room is given back as soon as the chunk is durable: the next one may wait for it.
+            let _room = permit;
+            fan_out(&core, &chunk, Durable::new()).await
+        }));
+    }
+
+    /// Waits until no more than the `newest` chunks are under way.
+    async fn land_all_but(&mut self, newest: usize) -> Result<()> {
+        while self.flying.len() > newest {
+            self.landed.extend(self.flying.try_next().await?);
+        }
+        Ok(())
+    }
+
+    /// Does `work` meanwhile; a chunk that fails ends it.
+    async fn beside<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        tokio::select! {
+            biased;
+            Err(e) = self.land_all_but(0) => Err(e),
+            done = work => done,
+        }
+    }
+}
+
 impl Writer {
     /// Admits and cuts the next chunk.
     async fn cut(&mut self) -> Result<(Permit, Option<Cut>)> {
@@ -190,48 +229,29 @@ impl Writer {
         let (blob, part) = (place.dek.blob(), place.part);
         let mut attempting = Attempting::new(core.clone(), origin, blob, part, attempt);
         let mut sealer = Some(Sealer::new(place.dek.part_key(part, attempt, &salt), blob, part, attempt));
-        let mut durable = Vec::new();
-        let mut kept = None;
-        let mut expected = Some(expected);
-        let mut done = None;
-
+        let mut flight = Flight::default();
         let mut next = match first {
             Some(cut) => Some(self.seal(&mut sealer, origin, permit, cut).await?),
             None => None,
         };
-        if next.is_none() {
-            // An empty part has no chunk at all.
-            done = expected.take().map(|expected| self.finish(expected)).transpose()?;
-        }
-        while let Some(Ready { chunk, permit, last }) = next.take() {
-            if last == Last::Yes {
-                // Held against what was announced before the last chunk goes out.
-                done = expected.take().map(|expected| self.finish(expected)).transpose()?;
-            }
+        while let Some(Ready { chunk, permit, .. }) = next.take_if(|ready| ready.last == Last::No) {
             attempting.sending(chunk.id.sequence);
-            let sent = match last {
-                Last::Yes => {
-                    let sent = fan_out(&core, &chunk, Durable::new()).await?;
-                    kept = durable.is_empty().then_some((chunk, permit));
-                    sent
-                }
-                Last::No => {
-                    // Room is given back as soon as the chunk is durable: what waits for room
-                    // below must not hold any that depends on it.
-                    let sending = async {
-                        let sent = fan_out(&core, &chunk, Durable::new()).await;
-                        drop(permit);
-                        sent
-                    };
-                    let (sent, ready) = futures::try_join!(sending, self.prepare(&mut sealer, origin))?;
-                    next = ready;
-                    sent
-                }
-            };
-            durable.push(sent);
+            flight.send(core.clone(), chunk, permit);
+            flight.land_all_but(CHUNKS_HELD - 1).await?;
+            next = flight.beside(self.prepare(&mut sealer, origin)).await?;
         }
-        let (md5, checksum) = done.ok_or_else(lost)?;
-        let chunks = StoredChunks { attempt, salt, origin, durable, kept, attempting };
+        // Held against what was announced before the last chunk goes out.
+        let (md5, checksum) = self.finish(expected)?;
+        let mut kept = None;
+        // An empty part has no chunk at all.
+        if let Some(Ready { chunk, permit, .. }) = next {
+            attempting.sending(chunk.id.sequence);
+            let copies = flight.beside(fan_out(&core, &chunk, Durable::new())).await?;
+            kept = (chunk.id.sequence == 0).then_some((chunk, permit));
+            flight.land_all_but(0).await?;
+            flight.landed.push(copies);
+        }
+        let chunks = StoredChunks { attempt, salt, origin, durable: flight.landed, kept, attempting };
         Ok(Stored { size: self.cutter.total(), md5, checksum, bytes: StoredBytes::Chunks(Box::new(chunks)) })
     }
 
@@ -276,4 +296,44 @@ impl Writer {
 /// Digests and sealer are away only while one call works, and a failed call ends the request.
 fn lost() -> Error {
     Error::Unavailable { why: "the body's digests were lost".to_owned() }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::sync::oneshot;
+
+    use super::*;
+
+    /// A chunk under way, which ends as it is told.
+    fn fly(flight: &mut Flight) -> oneshot::Sender<Result<Durable>> {
+        let (end, ended) = oneshot::channel();
+        flight.flying.push_back(Box::pin(async move { ended.await.expect("it is told") }));
+        end
+    }
+
+    fn on(node: u64) -> Durable {
+        Durable::from([(NodeId(node), StoreId::default())])
+    }
+
+    #[test]
+    fn i1_copies_count_for_their_own_chunk_whichever_lands_first() {
+        let mut flight = Flight::default();
+        let (first, second) = (fly(&mut flight), fly(&mut flight));
+        assert!(second.send(Ok(on(2))).is_ok());
+        assert!(flight.land_all_but(1).now_or_never().is_none(), "the first is not durable");
+        assert!(first.send(Ok(on(1))).is_ok());
+        assert!(matches!(flight.land_all_but(0).now_or_never(), Some(Ok(()))));
+        assert_eq!(flight.landed, [on(1), on(2)]);
+    }
+
+    #[test]
+    fn work_waits_for_no_chunk_but_ends_with_one_that_fails() {
+        let mut flight = Flight::default();
+        let chunk = fly(&mut flight);
+        assert!(matches!(flight.beside(async { Ok(7) }).now_or_never(), Some(Ok(7))));
+        assert!(chunk.send(Err(Error::Full)).is_ok());
+        let silent_client = std::future::pending::<Result<()>>();
+        assert!(matches!(flight.beside(silent_client).now_or_never(), Some(Err(Error::Full))));
+    }
 }
