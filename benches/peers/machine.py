@@ -1,4 +1,4 @@
-"""The machine under the systems: the same for each of them, and what its disk takes without any."""
+"""The machine under the systems: what its disk takes without any."""
 
 import os
 import shutil
@@ -8,21 +8,6 @@ from pathlib import Path
 
 MIB = 1 << 20
 COPIES = 3
-
-
-def level(scratch: Path) -> None:
-    """Leaves the machine as a server is that has run for a day: nothing waits to be written, the page cache is full.
-
-    Else a system pays for what the one before it has not synced. And a virtual machine hands free memory back to its
-    host, and waits 1.5 ms for each MiB that it takes again."""
-    os.sync()
-    free = next(int(line.split()[1]) << 10 for line in open("/proc/meminfo") if line.startswith("MemFree"))
-    # A hole takes no room on the disk, and pages that were read once are the first to go.
-    with open(scratch / "hole", "a+b", buffering=0) as hole:
-        hole.truncate(hole.seek(0, os.SEEK_END) + free)
-        piece = bytearray(MIB)
-        while hole.readinto(piece):
-            pass
 
 
 def bare_disk(folder: Path, seconds: int) -> float:
