@@ -28,7 +28,10 @@ SETTINGS = {
         -XX:+UseSerialGC
         -XX:+ExitOnOutOfMemoryError
         -Djdk.attach.allowAttachSelf=true""",
+    # With static catalogues a node gets their work only once it has announced them, which may be after it has answered
+    # `SELECT 1`: "Invalid bucketCount: 0". Dynamic ones, from the same files, count as being on every node.
     "config.properties": """
+        catalog.management=dynamic
         coordinator=true
         node-scheduler.include-coordinator=true
         http-server.http.port={port}
