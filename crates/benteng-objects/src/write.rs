@@ -153,15 +153,15 @@ struct Ready {
 
 /// The chunks of a body that were sent. They go on only while one of its calls is awaited.
 #[derive(Default)]
-struct Flight {
-    flying: FuturesOrdered<Fut<Result<Durable>>>,
+struct Window {
+    under_way: FuturesOrdered<Fut<Result<Durable>>>,
     /// Durable copies of the chunks before those, in order.
-    landed: Vec<Durable>,
+    durable: Vec<Durable>,
 }
 
-impl Flight {
+impl Window {
     fn send(&mut self, core: Arc<Core>, chunk: Chunk, permit: Permit) {
-        self.flying.push_back(Box::pin(async move {
+        self.under_way.push_back(Box::pin(async move {
             // Room is given back as soon as the chunk is durable: the next one may wait for it.
             let _room = permit;
             fan_out(&core, &chunk, Durable::new()).await
@@ -169,9 +169,9 @@ impl Flight {
     }
 
     /// Waits until no more than the `newest` chunks are under way.
-    async fn land_all_but(&mut self, newest: usize) -> Result<()> {
-        while self.flying.len() > newest {
-            self.landed.extend(self.flying.try_next().await?);
+    async fn settle_all_but(&mut self, newest: usize) -> Result<()> {
+        while self.under_way.len() > newest {
+            self.durable.extend(self.under_way.try_next().await?);
         }
         Ok(())
     }
@@ -180,7 +180,7 @@ impl Flight {
     async fn beside<T>(&mut self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
-            Err(e) = self.land_all_but(0) => Err(e),
+            Err(e) = self.settle_all_but(0) => Err(e),
             done = work => done,
         }
     }
@@ -229,16 +229,16 @@ impl Writer {
         let (blob, part) = (place.dek.blob(), place.part);
         let mut attempting = Attempting::new(core.clone(), origin, blob, part, attempt);
         let mut sealer = Some(Sealer::new(place.dek.part_key(part, attempt, &salt), blob, part, attempt));
-        let mut flight = Flight::default();
+        let mut window = Window::default();
         let mut next = match first {
             Some(cut) => Some(self.seal(&mut sealer, origin, permit, cut).await?),
             None => None,
         };
         while let Some(Ready { chunk, permit, .. }) = next.take_if(|ready| ready.last == Last::No) {
             attempting.sending(chunk.id.sequence);
-            flight.send(core.clone(), chunk, permit);
-            flight.land_all_but(CHUNKS_HELD - 1).await?;
-            next = flight.beside(self.prepare(&mut sealer, origin)).await?;
+            window.send(core.clone(), chunk, permit);
+            window.settle_all_but(CHUNKS_HELD - 1).await?;
+            next = window.beside(self.prepare(&mut sealer, origin)).await?;
         }
         // Held against what was announced before the last chunk goes out.
         let (md5, checksum) = self.finish(expected)?;
@@ -246,12 +246,12 @@ impl Writer {
         // An empty part has no chunk at all.
         if let Some(Ready { chunk, permit, .. }) = next {
             attempting.sending(chunk.id.sequence);
-            let copies = flight.beside(fan_out(&core, &chunk, Durable::new())).await?;
+            let copies = window.beside(fan_out(&core, &chunk, Durable::new())).await?;
             kept = (chunk.id.sequence == 0).then_some((chunk, permit));
-            flight.land_all_but(0).await?;
-            flight.landed.push(copies);
+            window.settle_all_but(0).await?;
+            window.durable.push(copies);
         }
-        let chunks = StoredChunks { attempt, salt, origin, durable: flight.landed, kept, attempting };
+        let chunks = StoredChunks { attempt, salt, origin, durable: window.durable, kept, attempting };
         Ok(Stored { size: self.cutter.total(), md5, checksum, bytes: StoredBytes::Chunks(Box::new(chunks)) })
     }
 
@@ -306,9 +306,9 @@ mod tests {
     use super::*;
 
     /// A chunk under way, which ends as it is told.
-    fn fly(flight: &mut Flight) -> oneshot::Sender<Result<Durable>> {
+    fn begin(window: &mut Window) -> oneshot::Sender<Result<Durable>> {
         let (end, ended) = oneshot::channel();
-        flight.flying.push_back(Box::pin(async move { ended.await.expect("it is told") }));
+        window.under_way.push_back(Box::pin(async move { ended.await.expect("it is told") }));
         end
     }
 
@@ -317,23 +317,23 @@ mod tests {
     }
 
     #[test]
-    fn i1_copies_count_for_their_own_chunk_whichever_lands_first() {
-        let mut flight = Flight::default();
-        let (first, second) = (fly(&mut flight), fly(&mut flight));
+    fn i1_copies_count_for_their_own_chunk_whichever_ends_first() {
+        let mut window = Window::default();
+        let (first, second) = (begin(&mut window), begin(&mut window));
         assert!(second.send(Ok(on(2))).is_ok());
-        assert!(flight.land_all_but(1).now_or_never().is_none(), "the first is not durable");
+        assert!(window.settle_all_but(1).now_or_never().is_none(), "the first is not durable");
         assert!(first.send(Ok(on(1))).is_ok());
-        assert!(matches!(flight.land_all_but(0).now_or_never(), Some(Ok(()))));
-        assert_eq!(flight.landed, [on(1), on(2)]);
+        assert!(matches!(window.settle_all_but(0).now_or_never(), Some(Ok(()))));
+        assert_eq!(window.durable, [on(1), on(2)]);
     }
 
     #[test]
     fn work_waits_for_no_chunk_but_ends_with_one_that_fails() {
-        let mut flight = Flight::default();
-        let chunk = fly(&mut flight);
-        assert!(matches!(flight.beside(async { Ok(7) }).now_or_never(), Some(Ok(7))));
+        let mut window = Window::default();
+        let chunk = begin(&mut window);
+        assert!(matches!(window.beside(async { Ok(7) }).now_or_never(), Some(Ok(7))));
         assert!(chunk.send(Err(Error::Full)).is_ok());
         let silent_client = std::future::pending::<Result<()>>();
-        assert!(matches!(flight.beside(silent_client).now_or_never(), Some(Err(Error::Full))));
+        assert!(matches!(window.beside(silent_client).now_or_never(), Some(Err(Error::Full))));
     }
 }
