@@ -8,7 +8,11 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from .machine import forget
 from .site import Site
+
+# Objects that are read cold. A power of two: as many GETs of the bench then take each once.
+COLD = 32
 
 
 @dataclass(frozen=True)
@@ -18,6 +22,8 @@ class Line:
     name: str
     size: str
     clients: int
+    # GET twice more: of what was read already, and of what nobody has read and no page cache holds.
+    hot_and_cold: bool = False
 
 
 LINES = {line.name: line for line in (
@@ -25,7 +31,7 @@ LINES = {line.name: line for line in (
     Line("4k-16", "4KiB", 16),
     Line("4k-64", "4KiB", 64),
     Line("64k-16", "64KiB", 16),
-    Line("16m-4", "16MiB", 4),
+    Line("16m-4", "16MiB", 4, hot_and_cold=True),
 )}
 
 
@@ -40,15 +46,25 @@ def warm(bench: Path, site: Site) -> None:
 def load(bench: Path, site: Site, line: Line, seconds: int) -> Iterator[dict]:
     """Loads a site; one figure per operation, as soon as it is known. Objects are deleted again, unmeasured."""
     prefix = f"{line.name}/"
-    for op in ("put", "get"):
+
+    def measure(name: str, op: str, *more: str) -> dict:
         before = site.cpu_seconds()
-        document = run(bench, site, line, op, prefix, seconds)
+        document = run(bench, site, line, op, prefix, seconds, *more)
         spent = site.cpu_seconds() - before
         figure = document["operations"][0]
-        figure["line"] = f"{op}-{line.name}"
+        figure["line"] = f"{name}-{line.name}"
         figure["cpu_us"] = spent * 1e6 / max(figure["requests"], 1)
         figure["said"] = document["errors"]
-        yield figure
+        return figure
+
+    yield measure("put", "put")
+    yield measure("get", "get")
+    if line.hot_and_cold:
+        yield measure("hot", "get")
+        run(bench, site, line, "delete", prefix, seconds)
+        run(bench, site, line, "put", prefix, 60, "--requests", str(COLD))
+        forget(site.dir)
+        yield measure("cold", "get", "--requests", str(COLD))
     run(bench, site, line, "delete", prefix, seconds)
 
 

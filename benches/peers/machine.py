@@ -1,9 +1,10 @@
-"""The machine under the systems: what its disk takes without any."""
+"""The machine under the systems: what its disk takes without any, and its page cache."""
 
 import os
 import shutil
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 
 MIB = 1 << 20
@@ -28,3 +29,12 @@ def bare_disk(folder: Path, seconds: int) -> float:
     took = time.monotonic() - began
     shutil.rmtree(folder)
     return written / COPIES / MIB / took
+
+
+def forget(folder: Path) -> None:
+    """Takes the files under `folder` out of the page cache."""
+    os.sync()
+    for path in filter(Path.is_file, folder.rglob("*")):
+        # Its system runs, and removes files.
+        with suppress(FileNotFoundError), open(path, "rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
