@@ -39,6 +39,7 @@ pub(crate) struct NodeSection {
     pub(crate) name: String,
     pub(crate) zone: String,
     pub(crate) data_dir: PathBuf,
+    pub(crate) direct_io: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

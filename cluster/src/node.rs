@@ -72,7 +72,10 @@ impl Node {
         privileged: Privileged,
     ) -> Result<Node> {
         crate::observe::install()?;
-        let host = real::host();
+        let mut host = real::host();
+        if config.node.direct_io {
+            host.disk = Arc::new(real::RealDisk::direct());
+        }
         let root = Arc::new(root);
         let ca = Arc::new(formation.open_ca(&root)?);
         let me = formation.node();

@@ -83,6 +83,13 @@ pub(super) const KEYS: &[Key] = &[
         "\"/var/lib/benteng\"",
         "Everything that the node stores. One node per directory.",
     ),
+    key(
+        "node",
+        "direct_io",
+        Kind::Flag,
+        "true",
+        "Pieces of 1 MiB and more go past the page cache until they are read again. Off: what was just written is read sooner.",
+    ),
     key("site", "name", Kind::Text, "\"benteng\"", "Name of the site for people."),
     key("listen", "s3", Kind::Address, "\"127.0.0.1:7400\"", "S3."),
     key("listen", "http", Kind::Address, "\"127.0.0.1:7401\"", "Admin API, health and metrics."),

@@ -3,6 +3,8 @@
 //! Requests are submitted when their future is first polled. One that is dropped later
 //! runs to its end all the same: after cancelling a write the range is undefined.
 
+mod direct; // large pieces, past the page cache
+
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt};
@@ -16,6 +18,7 @@ use nix::sys::statvfs::statvfs;
 use rustix::buffer::spare_capacity;
 use rustix::io::{ReadWriteFlags, pread, preadv2, pwritev};
 
+use self::direct::{Direct, LARGE};
 use super::pool::{Pace, Pool};
 use crate::{Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
 
@@ -36,12 +39,28 @@ static ZEROS: [u8; ZEROS_BYTES] = [0; ZEROS_BYTES];
 /// The file system. Files are created with mode 0600, directories with 0700 (I5).
 pub struct RealDisk {
     pool: Arc<Pool>,
+    bulk: Option<Bulk>,
+}
+
+/// What large reads and writes take.
+#[derive(Clone)]
+struct Bulk {
+    direct: Arc<Direct>,
+    /// These reads wait for the device, as a rule: no fsync shall wait behind them.
+    readers: Arc<Pool>,
 }
 
 impl RealDisk {
     /// Starts the threads `benteng-disk-1` to `-4`.
     pub fn new() -> RealDisk {
-        RealDisk { pool: Arc::new(Pool::start("benteng-disk", THREADS, REQUESTS)) }
+        RealDisk { pool: Arc::new(Pool::start("benteng-disk", THREADS, REQUESTS)), bulk: None }
+    }
+
+    /// As [`RealDisk::new`], but pieces of 1 MiB and more go past the page cache when they are written and synced
+    /// in one, and when they are first read. Starts `benteng-read-1` to `-4`, too.
+    pub fn direct() -> RealDisk {
+        let readers = Arc::new(Pool::start("benteng-read", THREADS, REQUESTS));
+        RealDisk { bulk: Some(Bulk { direct: Arc::default(), readers }), ..RealDisk::new() }
     }
 
     fn run<T: Send + 'static>(
@@ -70,7 +89,7 @@ impl Default for RealDisk {
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, how: Open) -> Fut<Result<Arc<dyn File>>> {
-        let pool = self.pool.clone();
+        let (pool, bulk) = (self.pool.clone(), self.bulk.clone());
         let opened = self.run("open", path, move |path| {
             let mut options = OpenOptions::new();
             options.read(true).write(how != Open::Read).create_new(how == Open::CreateNew).mode(0o600);
@@ -83,7 +102,7 @@ impl Disk for RealDisk {
         let path: Arc<Path> = path.into();
         Box::pin(async move {
             let inner = Arc::new(opened.await?);
-            Ok(Arc::new(RealFile { inner, path, pool }) as Arc<dyn File>)
+            Ok(Arc::new(RealFile { inner, how, path, pool, bulk }) as Arc<dyn File>)
         })
     }
 
@@ -167,11 +186,19 @@ fn create_dir_all(path: &Path) -> io::Result<()> {
 #[derive(Clone)]
 struct RealFile {
     inner: Arc<fs::File>,
+    how: Open,
     path: Arc<Path>,
     pool: Arc<Pool>,
+    bulk: Option<Bulk>,
 }
 
 impl RealFile {
+    /// The way past the page cache, if `parts` take it. Many small ones do not: they are read one by one.
+    fn direct_for(&self, parts: &[Bytes]) -> Option<Arc<Direct>> {
+        let bulk = self.bulk.as_ref().filter(|_| self.how != Open::Read)?;
+        parts.iter().any(|part| part.len() >= LARGE).then(|| bulk.direct.clone())
+    }
+
     fn run<T: Send + 'static>(
         &self,
         op: &'static str,
@@ -191,6 +218,13 @@ impl File for RealFile {
     }
 
     fn read_at(&self, offset: u64, n: usize) -> Fut<Result<Bytes>> {
+        if n >= LARGE
+            && let Some(Bulk { direct, readers }) = self.bulk.clone()
+        {
+            let file = RealFile { pool: readers, ..self.clone() };
+            return file
+                .run("read", Pace::Quick, move |file| direct.read_at(file, offset, n).map(Bytes::from));
+        }
         let file = self.clone();
         Box::pin(async move {
             if let Some(cached) = read_cached(&file.inner, offset, n) {
@@ -224,9 +258,16 @@ impl File for RealFile {
 
     fn write_sync(&self, offset: u64, parts: Vec<Bytes>) -> Fut<std::result::Result<(), WriteSyncError>> {
         let (pool, path, file) = (self.pool.clone(), self.path.clone(), self.inner.clone());
+        let direct = self.direct_for(&parts);
         Box::pin(async move {
             // The outer error is the write's, the inner one the sync's.
-            let both = move || write_at(&file, offset, &parts).map(|()| file.sync_data());
+            let both = move || {
+                match direct {
+                    Some(direct) => direct.write_at(&file, offset, &parts)?,
+                    None => write_at(&file, offset, &parts)?,
+                }
+                Ok(file.sync_data())
+            };
             let done = pool.queue().run(Pace::Slow, both).await;
             let failed = |op, e| Error::new(op, path.display(), e);
             match done {
@@ -250,10 +291,14 @@ fn read_cached(file: &fs::File, offset: u64, n: usize) -> Option<Vec<u8>> {
     (read == Ok(n)).then_some(out)
 }
 
-fn read_at(file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
-    // No more than the file holds: `n` may come from a damaged length.
+/// How many of `n` bytes at `offset` the file holds: `n` may come from a damaged length.
+fn held(file: &fs::File, offset: u64, n: usize) -> io::Result<usize> {
     let left = file.metadata()?.len().saturating_sub(offset);
-    let n = usize::try_from(left).unwrap_or(usize::MAX).min(n);
+    Ok(usize::try_from(left).unwrap_or(usize::MAX).min(n))
+}
+
+fn read_at(file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
+    let n = held(file, offset, n)?;
     let mut out = Vec::with_capacity(n);
     while out.len() < n {
         let at = offset + out.len() as u64;

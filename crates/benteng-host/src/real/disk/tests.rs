@@ -13,6 +13,7 @@ fn temp() -> tempfile::TempDir {
 async fn real_disk_conforms() {
     let dir = temp();
     conformance::disk(Arc::new(RealDisk::new()), &dir.path().join("root")).await;
+    conformance::disk(Arc::new(RealDisk::direct()), &dir.path().join("direct")).await;
 }
 
 #[tokio::test]
@@ -78,4 +79,61 @@ async fn i4_a_read_is_whole_whatever_the_page_cache_has_of_it() {
         assert!(file.read_at(0, bytes.len()).await.expect("reads") == bytes, "{cached} bytes cached");
     }
     assert!(file.read_at(u64::MAX, 1).await.expect("is behind the end").is_empty());
+}
+
+/// Where this test was built: the usual place may be in memory.
+fn temp_on_a_device() -> tempfile::TempDir {
+    let test = std::env::current_exe().expect("has a name");
+    tempfile::tempdir_in(test.parent().expect("lies somewhere")).expect("can be written")
+}
+
+#[tokio::test]
+async fn large_pieces_follow_a_renamed_file_and_stay_out_of_the_page_cache() {
+    let (dir, disk) = (temp_on_a_device(), RealDisk::direct());
+    let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+    let file = disk.open(&old, Open::CreateNew).await.expect("creates");
+    disk.rename(&old, &new).await.expect("renames");
+    let bytes = Bytes::from(vec![7; LARGE]);
+    file.write_sync(100, vec![bytes.clone()]).await.expect("writes");
+    assert!(file.read_at(100, LARGE).await.expect("reads") == bytes);
+    // Bytes that this thread had the device read: proc_pid_io(5).
+    let fetched = || {
+        let counts = fs::read_to_string("/proc/thread-self/io").expect("is counted");
+        counts.lines().find(|line| line.starts_with("read_bytes")).map(str::to_owned)
+    };
+    let before = fetched();
+    assert!(fs::read(&new).expect("reads")[100..] == bytes);
+    assert_ne!(fetched(), before, "the page cache had all of it");
+
+    let reader = disk.open(&new, Open::Read).await.expect("opens");
+    reader.write_sync(0, vec![bytes]).await.expect_err("it is for reading");
+}
+
+#[tokio::test]
+async fn j6_a_device_that_knows_no_direct_io_still_says_that_it_is_full() {
+    let file = RealDisk::direct().open(Path::new("/dev/full"), Open::Write).await.expect("opens");
+    let refused = file.write_sync(0, vec![vec![7; LARGE].into()]).await;
+    assert!(matches!(refused, Err(WriteSyncError::Write(e)) if e.is_full()));
+}
+
+#[tokio::test]
+async fn i4_who_reads_ahead_of_a_large_write_leaves_nothing_stale() {
+    let dir = temp_on_a_device();
+    let file = RealDisk::direct().open(&dir.path().join("f"), Open::CreateNew).await.expect("creates");
+    const LEN: usize = LARGE + 1234;
+    file.allocate(0, 64 * LEN as u64).await.expect("allocates");
+    let in_small_pieces = async |at: u64| {
+        let mut all = Vec::new();
+        while all.len() < LEN {
+            let n = (LEN - all.len()).min(64 << 10);
+            all.extend_from_slice(&file.read_at(at + all.len() as u64, n).await.expect("reads"));
+        }
+        all
+    };
+    for (at, fill) in (0..).step_by(LEN).zip(1..=64) {
+        let bytes = Bytes::from(vec![fill; LEN]);
+        let (written, _) = tokio::join!(file.write_sync(at, vec![bytes.clone()]), in_small_pieces(at));
+        written.expect("writes");
+        assert!(in_small_pieces(at).await == bytes, "write {fill}");
+    }
 }
