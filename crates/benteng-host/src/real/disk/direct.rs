@@ -89,15 +89,15 @@ impl Direct {
         work: impl FnOnce(&fs::File, &mut [u8]) -> io::Result<T>,
     ) -> Option<io::Result<T>> {
         let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        let file = reopen(file, access).map_err(refused).ok()?;
+        let file = reopen(file, access).inspect_err(refused).ok()?;
         let used = idle().pop();
-        let mut buffer = used.map_or_else(new_buffer, Ok).map_err(refused).ok()?;
+        let mut buffer = used.map_or_else(new_buffer, Ok).inspect_err(refused).ok()?;
         let done = work(&file, &mut buffer);
         idle().push(buffer);
         match done {
             // Blocks of another size.
             Err(e) if e.kind() == io::ErrorKind::InvalidInput => {
-                refused(e);
+                refused(&e);
                 None
             }
             done => Some(done),
@@ -105,7 +105,7 @@ impl Direct {
     }
 }
 
-fn refused(error: io::Error) {
+fn refused(error: &io::Error) {
     static SAID: Once = Once::new();
     SAID.call_once(|| {
         tracing::warn!(%error, "direct I/O was refused, the page cache is used; if it stays so, set node.direct_io = false");
