@@ -1,7 +1,11 @@
-"""A disk that turns read-only under a running node, as ext4 does when it meets an error (J6)."""
+"""A disk that turns read-only under a running node, as ext4 does when it meets an error (J6); one that loses its power (I1)."""
 
+import fcntl
+import hashlib
 import os
+import struct
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -9,6 +13,8 @@ from botocore.exceptions import BotoCoreError, ClientError
 from processes import Site, until
 
 SIZE = 1400 << 20
+# linux/ext4.h
+EXT4_IOC_SHUTDOWN, NOLOGFLUSH = 0x8004587D, 2
 
 
 @pytest.fixture
@@ -86,3 +92,43 @@ def test_j6_a_disk_that_turns_read_only_ends_its_node_and_nothing_else(binary, t
         site.whole(3)
         for key in ("before", "while", "after"):
             assert third.s3().get_object(Bucket="arsip", Key=key)["Body"].read() == body
+
+
+def cut_power(place):
+    """Stops the file system at once: what was not synced is lost, of files and of its own journal."""
+    assert place.is_mount(), "only one of the test's own"
+    folder = os.open(place, os.O_RDONLY)
+    try:
+        fcntl.ioctl(folder, EXT4_IOC_SHUTDOWN, struct.pack("I", NOLOGFLUSH))
+    finally:
+        os.close(folder)
+
+
+def test_i1_what_was_acknowledged_outlives_the_page_cache(binary, tmp_path, disk):
+    """One node, so that no other copy helps. Bodies in the log, in small chunks, and written past the cache."""
+    place, _, mend = disk
+    with Site(binary, tmp_path) as site:
+        node = site.found(place / "data")
+        node.s3().create_bucket(Bucket="arsip")
+        acknowledged = {}
+
+        def put(client, key, size):
+            body = os.urandom(size)
+            client.put_object(Bucket="arsip", Key=key, Body=body)
+            acknowledged[key] = hashlib.sha256(body).digest()
+
+        sizes = [4_000, 60_000, (1 << 20) + 1, 9_000_001]
+        for last in sizes:
+            client = node.s3()
+            with ThreadPoolExecutor(4) as writers:
+                for done in [writers.submit(put, client, f"{last}/{n}", size) for n, size in enumerate(sizes * 2)]:
+                    done.result()
+            put(client, f"{last}/last", last)
+            cut_power(place)
+            node.end()
+            mend()
+            node.start()
+            until("the node after the power cut", node.is_ready)
+            client = node.s3()
+            for key, digest in acknowledged.items():
+                assert hashlib.sha256(client.get_object(Bucket="arsip", Key=key)["Body"].read()).digest() == digest, key
