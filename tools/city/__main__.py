@@ -6,8 +6,9 @@ emptied and rolled back, and one request in twenty is sent again after its answe
 sum: each acknowledged row is there once. The seed fixes what is sent and who is struck, not how processes interleave.
 """
 
-import argparse, os, pathlib, random, shutil, sys, tempfile, threading, time
+import argparse, os, random, shutil, sys, threading, time
 
+from strikes.room import new_folder
 from strikes.site import Site
 
 from .doors import Doors
@@ -41,7 +42,7 @@ def main():
     options = parser.parse_args()
     target = os.environ.get("CARGO_TARGET_DIR") or os.path.expanduser("~/.cache/benteng/target")
     binary = os.environ.get("BENTENG_BINARY") or f"{target}/debug/benteng"
-    folder = pathlib.Path(tempfile.mkdtemp(prefix="benteng-city."))
+    folder = new_folder("city")
     print(f"{options.days} days in {options.minutes:g} minutes, seed {options.seed}, in {folder}", flush=True)
     site, breaches = Site(binary, folder), ["the days did not end"]
     try:

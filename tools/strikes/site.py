@@ -17,7 +17,12 @@ class Site:
         self.process = subprocess.Popen(
             [binary, "dev", "--nodes", str(nodes), "--data", str(self.dir), "--base-port", "0"],
             stdout=self.log, stderr=self.log)
-        self.wait("the site gets ready", READY_MAX, (self.dir / "endpoints.env").exists)
+        until = time.monotonic() + READY_MAX
+        while not (self.dir / "endpoints.env").exists():
+            if self.process.poll() is not None or time.monotonic() > until:
+                self.stop()
+                raise SystemExit(f"the site did not get ready; {self.log.name} says why")
+            time.sleep(0.1)
         self.read_env()
 
     def read_env(self):
