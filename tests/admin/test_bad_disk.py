@@ -1,4 +1,5 @@
-"""A disk that turns read-only under a running node, as ext4 does when it meets an error (J6); one that loses its power (I1)."""
+"""A disk that turns read-only under a running node, as ext4 does when it meets an error (J6); one that loses its power (I1);
+one on which bits flip while the page cache shows the right ones (I4)."""
 
 import fcntl
 import hashlib
@@ -15,6 +16,8 @@ from processes import Site, until
 SIZE = 1400 << 20
 # linux/ext4.h
 EXT4_IOC_SHUTDOWN, NOLOGFLUSH = 0x8004587D, 2
+# linux/fs.h
+FIBMAP = 1
 
 
 @pytest.fixture
@@ -132,3 +135,52 @@ def test_i1_what_was_acknowledged_outlives_the_page_cache(binary, tmp_path, disk
             client = node.s3()
             for key, digest in acknowledged.items():
                 assert hashlib.sha256(client.get_object(Bucket="arsip", Key=key)["Body"].read()).digest() == digest, key
+
+
+def rot_beneath(image, path, at):
+    """Flips a bit of a file on its device. The page cache has the file, and goes on showing it as it was."""
+    with open(path, "rb") as file, open(image, "r+b") as device:
+        os.fsync(file.fileno())
+        before = file.read(at + 1)
+        size = os.fstatvfs(file.fileno()).f_bsize
+        (block,) = struct.unpack("I", fcntl.ioctl(file, FIBMAP, struct.pack("I", at // size)))
+        assert os.pread(device.fileno(), 1, block * size + at % size) == before[at:]
+        os.pwrite(device.fileno(), bytes([before[at] ^ 1]), block * size + at % size)
+        assert os.pread(file.fileno(), at + 1, 0) == before
+
+
+@pytest.mark.parametrize("direct_io", ["true", "false"])
+def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, disk, direct_io):
+    with Site(binary, tmp_path) as site:
+        client = site.found().s3()
+        site.grown("second", "third", dirs={"third": disk[0] / "data"}, env={"BENTENG_NODE__DIRECT_IO": direct_io})
+        third, number = site.nodes["third"], site.node("third")["id"]
+        client.create_bucket(Bucket="arsip")
+        body = os.urandom(200_000)
+        client.put_object(Bucket="arsip", Key="akta", Body=body)
+        site.whole(3)
+
+        def rot(pattern, at):
+            rot_beneath(tmp_path / "image", min(third.data_dir.glob(pattern)), at)
+
+        def scrubbed():
+            return next(line["scrub"] for line in site.json("scrub", "status")["nodes"] if line["node"] == number)
+
+        rot("chunks/*.seg", 100_000)
+        rot("raft/*.seg", 5_000)
+        site.run("scrub", "run", "--node", "third", "--wait")
+        assert (scrubbed()["damaged_found"], scrubbed()["log_damaged_found"]) == (1, 1)
+        until("the repair", lambda: (scrubbed()["repaired"], scrubbed()["log_damaged"]) == (1, 0))
+
+        # What the log no longer holds stands in a table of the ordered store.
+        for rebuilt, (pattern, at) in enumerate([("kv/MANIFEST-*", 20), ("kv/*.sst", 20)], 1):
+            until("a table", lambda: list(third.data_dir.glob("kv/*.sst")))
+            rot(pattern, at)
+            site.run("scrub", "run", "--node", "third")
+            until("the end of the node", lambda: third.process.poll() is not None, 60)
+            assert "S6" in third.said()
+            third.start()
+            until("the node with its store built anew", third.is_ready)
+            site.whole(3)
+            assert scrubbed()["store_rebuilt"] == rebuilt
+        assert third.s3().get_object(Bucket="arsip", Key="akta")["Body"].read() == body

@@ -109,9 +109,10 @@ impl Store {
         };
         // Where nothing lives, as a rule, there is nothing to find.
         if self.index.uses(|uses| uses.chunks_in(number)) > 0 {
-            // Chunks behind damaged headers are found through the index afterwards.
+            // Chunks behind damaged or unreadable headers are found through the index afterwards.
             match self.journal.scan(number, &mut visit).await {
                 Ok(_) | Err(benteng_journal::Error::Damaged { .. }) => {}
+                Err(benteng_journal::Error::Io(e)) if e.is_unreadable() => {}
                 Err(e) => return Err(e.into()),
             }
         }

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use benteng_host::{Host, Open, random_array};
+use benteng_host::{Host, Open, Source, random_array};
 use benteng_meta::ids::StoreId;
 use bytes::{BufMut, Bytes};
 use crc_fast::crc32_iscsi;
@@ -64,9 +64,10 @@ impl Identity {
 
     /// Reads the file again, as the next start would. Errors: the device.
     pub(crate) async fn is_sound(&self) -> Result<bool, Error> {
-        match self.host.disk.open(&self.dir.join(FILE), Open::Read).await {
-            Ok(file) => Ok(decode(&file.read_at(0, LEN).await?) == Some(self.id)),
-            Err(e) if e.is_not_found() => Ok(false),
+        let file = self.host.disk.open(&self.dir.join(FILE), Open::Read);
+        match async { Source::Device.of(file.await?).read_at(0, LEN).await }.await {
+            Ok(bytes) => Ok(decode(&bytes) == Some(self.id)),
+            Err(e) if e.is_not_found() || e.is_unreadable() => Ok(false),
             Err(e) => Err(e.into()),
         }
     }

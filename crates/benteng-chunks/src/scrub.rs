@@ -1,4 +1,4 @@
-//! Reads every byte again: bit rot is found before the last good copy is gone (I4). Chunks by their ids, and what
+//! Reads every byte from the device again: bit rot is found before the last good copy is gone (I4). Chunks by their ids, and what
 //! stands around them in the journal, which only a start would meet, segment by segment.
 
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::{MutexGuard, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::probe;
+use benteng_host::{Source, probe};
 use benteng_journal::{Mark, RawBodies, SegmentNo, Verified};
 use benteng_meta::ids::ChunkId;
 
@@ -58,7 +58,7 @@ impl Store {
             }
             for (id, frames, len) in page {
                 let frames = if planted(Bug::ScrubBlind) { 0..0 } else { 0..frames };
-                match self.read(id, frames).await {
+                match self.read_from(Source::Device, id, frames).await {
                     Ok(_) => {}
                     Err(Error::Corrupt { .. }) => done.corrupt.push(id),
                     // Removed meanwhile.

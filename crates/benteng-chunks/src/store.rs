@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Clock, Fut, Host, Kv, probe, witness, witnessed};
+use benteng_host::{Clock, Fut, Host, Kv, Source, probe, witness, witnessed};
 use benteng_journal::{
     Batches, Journal, NoCipher, OnDamage, Options, Place, ReleaseOrder, Replay, SegmentNo,
 };
@@ -212,10 +212,20 @@ impl Store {
 
     /// The bytes of some frames, each held against its checksum (I4).
     ///
-    /// Errors: `NotFound`; `Corrupt`: the chunk is quarantined, never served; `Range`.
+    /// Errors: `NotFound`; `Corrupt`, also where the device cannot read it: the chunk is quarantined, never served; `Range`.
     pub async fn read(&self, id: ChunkId, frames: Range<u32>) -> Result<Bytes, Error> {
+        self.read_from(Source::Nearest, id, frames).await
+    }
+
+    /// As [`Store::read`].
+    pub(crate) async fn read_from(
+        &self,
+        source: Source,
+        id: ChunkId,
+        frames: Range<u32>,
+    ) -> Result<Bytes, Error> {
         // A quarantined chunk may have sound frames; they are as good as any.
-        self.read_if(id, frames, |header, first, bytes| {
+        self.read_if(source, id, frames, |header, first, bytes| {
             header.bad_frame(first, std::slice::from_ref(bytes)).is_none()
         })
         .await
@@ -226,12 +236,13 @@ impl Store {
     ///
     /// Errors: as [`Store::read`].
     pub async fn read_unverified(&self, id: ChunkId, frames: Range<u32>) -> Result<Bytes, Error> {
-        self.read_if(id, frames, |_, _, _| true).await
+        self.read_if(Source::Nearest, id, frames, |_, _, _| true).await
     }
 
     /// `sound`: whether these bytes are what they should be, from a first frame on.
     async fn read_if(
         &self,
+        source: Source,
         id: ChunkId,
         frames: Range<u32>,
         sound: impl Fn(&ChunkHeader, u32, &Bytes) -> bool,
@@ -240,7 +251,7 @@ impl Store {
         for _ in 0..LOOKUPS_MAX {
             let (offset, len) = live.header.extent(&frames)?;
             let place = live.place;
-            let read = self.journal.read_range(place, offset, len).await;
+            let read = self.journal.read_range(place, offset, len, source).await;
             match read {
                 Ok(bytes) if sound(&live.header, frames.start, &bytes) => return Ok(bytes),
                 Ok(_)

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use crate::planted::{Bug, planted};
 use crate::{Error, Fut, Result};
 
 /// How to open a file.
@@ -17,6 +18,22 @@ pub enum Open {
     Write,
     /// New file, reading and writing; an existing one is an error (`AlreadyExists`).
     CreateNew,
+}
+
+/// Where bytes that are read may come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// The page cache, if it has them.
+    Nearest,
+    /// The device, on which they may have rotted meanwhile.
+    Device,
+}
+
+impl Source {
+    /// The same file, read from there.
+    pub fn of(self, file: Arc<dyn File>) -> Arc<dyn File> {
+        if self == Source::Device && !planted(Bug::ScrubCached) { file.uncached() } else { file }
+    }
 }
 
 /// Room on the device that holds a path, in bytes.
@@ -62,6 +79,9 @@ pub trait File: Send + Sync {
     fn len(&self) -> Fut<Result<u64>>;
     /// Reads `n` bytes at `offset`; fewer only at the end of the file.
     fn read_at(&self, offset: u64, n: usize) -> Fut<Result<Bytes>>;
+    /// The same file, whose reads come from the device whatever the page cache holds, and leave nothing in it: for
+    /// whoever looks for what has rotted beneath (I4).
+    fn uncached(self: Arc<Self>) -> Arc<dyn File>;
     /// Writes all of `parts`, one after another, from `offset` on. May extend the file.
     /// On an error any part of it may have been written.
     fn write_at(&self, offset: u64, parts: Vec<Bytes>) -> Fut<Result<()>>;

@@ -2,6 +2,8 @@
 
 use std::io;
 
+use nix::errno::Errno;
+
 /// Result of a request to the machine.
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -30,6 +32,13 @@ impl Error {
     /// Whether the device has no room left (ENOSPC or EDQUOT): waiting may help, nothing is broken.
     pub fn is_full(&self) -> bool {
         matches!(self.source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    }
+
+    /// Whether the device was asked for bytes and does not give them: a bad sector, or a checksum of its own or of the
+    /// file system that fails. Source: `blk_errors` in Linux's block/blk-core.c; `EFSBADCRC` and `EFSCORRUPTED` of ext4.
+    pub fn is_unreadable(&self) -> bool {
+        let errno = self.source.raw_os_error().map(Errno::from_raw);
+        matches!(errno, Some(Errno::EIO | Errno::ENODATA | Errno::EILSEQ | Errno::EBADMSG | Errno::EUCLEAN))
     }
 
     /// Whether the named object does not exist.

@@ -29,7 +29,7 @@ mod time; // monotonic and wall clocks
 
 use std::sync::Arc;
 
-pub use disk::{Disk, File, Open, Space, WriteSyncError};
+pub use disk::{Disk, File, Open, Source, Space, WriteSyncError};
 pub use error::{Error, Result};
 pub use fate::Fate;
 pub use kv::{Batch, Kv, KvView, Op, Verified, Visit, prefix_end};

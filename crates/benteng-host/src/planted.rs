@@ -177,6 +177,10 @@ bugs! {
     // Honest reads.
     /// The scrub finds nothing.
     ScrubBlind = "I4",
+    /// The scrub believes the page cache.
+    ScrubCached = "I4",
+    /// What the device cannot read is an error each time, and no damage.
+    UnreadableStays = "I4",
     /// A damaged copy ends the read, though others are good.
     DamageIsFinal = "I4",
 }

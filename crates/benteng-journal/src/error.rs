@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use benteng_host::planted::{Bug, planted};
+
 use crate::record::SegmentNo;
 
 /// A request to the journal failed.
@@ -62,6 +64,16 @@ impl Error {
 
     pub(crate) fn damaged(segment: SegmentNo, offset: u64, why: impl Into<String>) -> Error {
         Error::Damaged { segment, offset, why: why.into() }
+    }
+
+    /// The same, but that bytes at `offset` which the device does not give are damage: their reader has other copies.
+    pub(crate) fn or_damaged(self, segment: SegmentNo, offset: u64) -> Error {
+        match self {
+            Error::Io(e) if e.is_unreadable() && !planted(Bug::UnreadableStays) => {
+                Error::damaged(segment, offset, e.to_string())
+            }
+            other => other,
+        }
     }
 
     pub(crate) fn refused(what: impl Into<String>) -> Error {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Host, Task};
+use benteng_host::{Host, Source, Task};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -267,8 +267,16 @@ impl Journal {
 
     /// `len` bytes at `offset` of the stored body at `place`, **unverified**: for raw bodies
     /// whose reader has checksums of its own.
-    pub async fn read_range(&self, place: Place, offset: u32, len: u32) -> Result<Bytes, Error> {
-        self.table.read_range(place, offset, len).await
+    ///
+    /// Errors: as [`Journal::read`]; what the device cannot read is `Damaged`.
+    pub async fn read_range(
+        &self,
+        place: Place,
+        offset: u32,
+        len: u32,
+        source: Source,
+    ) -> Result<Bytes, Error> {
+        self.table.read_range(place, offset, len, source).await
     }
 
     /// Visits the tags of one live segment, oldest first; bodies are `None`.
@@ -305,11 +313,11 @@ impl Journal {
         }
     }
 
-    /// Reads live segments again from `mark` on, their headers and every record that is durable, and holds them
+    /// Reads live segments from the device, from `mark` on, their headers and every record that is durable, and holds them
     /// against their checksums (I4). Returns after about `budget` bytes (at least 1), or at the end of a segment. Raw
     /// bodies are left out if their reader has checksums of its own.
     ///
-    /// Errors: `Damaged` at the first byte that is wrong, to go on behind its segment; `Io`.
+    /// Errors: `Damaged` at the first byte that is wrong or cannot be read, to go on behind its segment; `Io`.
     pub async fn verify(&self, mark: Mark, budget: u64, raw: RawBodies) -> Result<Verified, Error> {
         self.table.verify(mark, budget, raw).await
     }

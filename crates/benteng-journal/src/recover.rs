@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::probe;
+use benteng_host::{Source, probe};
 use bytes::Bytes;
 
 use crate::base::{Base, Closed, decode_release};
@@ -116,7 +116,7 @@ impl<'a> Recovery<'a> {
 
     /// Finds base and greatest claim of the newest segment.
     async fn survey(&mut self, number: SegmentNo) -> Result<Newest, Error> {
-        let reader = self.table.open(number).await?;
+        let reader = self.table.open(number, Source::Nearest).await?;
         let header = self.table.header(number, &*reader.file).await?;
         let len = reader.file.len().await?;
         let mut walk = Walk::new(reader.file.clone(), reader.life, HEADER_BYTES, 0, len);
@@ -196,7 +196,7 @@ impl<'a> Recovery<'a> {
     }
 
     async fn replay_sealed(&mut self, closed: Closed) -> Result<(), Error> {
-        let reader = match self.table.open(closed.number).await {
+        let reader = match self.table.open(closed.number, Source::Nearest).await {
             Err(Error::Damaged { segment, offset, why }) if self.lists_damage() => {
                 self.damaged.push(Damage { segment, offset, len: closed.end, why });
                 return Ok(());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use benteng_host::{Disk, File, Open};
+use benteng_host::{Disk, File, Open, Source};
 use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
 
@@ -139,7 +139,7 @@ impl Table {
         if let Some(reader) = segment.state().reader.clone() {
             return Ok(reader);
         }
-        let reader = Arc::new(self.open(segment.number).await?);
+        let reader = Arc::new(self.open(segment.number, Source::Nearest).await?);
         segment.state().reader = Some(reader.clone());
         let victim = {
             let mut inner = self.inner();
@@ -156,10 +156,10 @@ impl Table {
     }
 
     /// Opens the file of segment `number` and verifies its header.
-    pub(crate) async fn open(&self, number: SegmentNo) -> Result<Reader, Error> {
+    pub(crate) async fn open(&self, number: SegmentNo, source: Source) -> Result<Reader, Error> {
         let path = self.path(number);
         let file = match self.disk.open(&path, Open::Read).await {
-            Ok(file) => file,
+            Ok(file) => source.of(file),
             // A file is renamed or removed only after its release is durable: a hole is damage (J5).
             Err(e) if e.is_not_found() => {
                 return Err(Error::damaged(number, 0, "the segment's file is missing"));

@@ -1,6 +1,8 @@
 //! All durable bytes of a journal, read again and held against their checksums (I4): a stretch at a time, so that
 //! whoever calls sets the pace.
 
+use benteng_host::Source;
+
 use crate::error::Error;
 use crate::read::UNSOUND;
 use crate::record::SegmentNo;
@@ -64,7 +66,7 @@ impl Table {
         let Some(segment) = live else { return Ok(Verified::default()) };
         let number = segment.number;
         // Opened anew: the header may have rotted since it was read.
-        let reader = self.open(number).await?;
+        let reader = self.open(number, Source::Device).await.map_err(|e| e.or_damaged(number, 0))?;
         let (offset, record) = match mark.within {
             Some(within) if within.segment == number => (within.offset, within.record),
             _ => (HEADER_BYTES, 0),
@@ -73,14 +75,16 @@ impl Table {
         let mut walk = Walk::new(reader.file.clone(), reader.life, offset, record, end);
         let mut bytes = if record == 0 { HEADER_BYTES } else { 0 };
         loop {
-            match walk.next().await? {
+            let at = walk.at();
+            let unread = |e| Error::Io(e).or_damaged(number, at);
+            match walk.next().await.map_err(unread)? {
                 Step::End => return Ok(Verified { bytes, next: Some(Mark::behind(number.0)) }),
                 Step::Bad(why) => return Err(Error::damaged(number, walk.at(), why)),
                 Step::Record(found) => {
                     let (stored, body) = (found.header.stored_len(), u64::from(found.header.body_len));
                     if raw == RawBodies::PassOver && !found.header.is_sealed() {
                         bytes += if body > JUMP { stored - body } else { stored };
-                    } else if walk.body(&found).await?.is_some() {
+                    } else if walk.body(&found).await.map_err(unread)?.is_some() {
                         bytes += stored;
                     } else {
                         return Err(Error::damaged(number, found.offset, UNSOUND));
@@ -98,6 +102,7 @@ impl Table {
 
     /// Holds the watermark beside the segments against its checksum.
     pub(crate) async fn verify_watermark(&self) -> Result<(), Error> {
-        Watermark::load(&*self.disk, &self.dir, self.store, &*self.cipher).await.map(drop)
+        let loaded = Watermark::load(&*self.disk, &self.dir, self.store, &*self.cipher).await;
+        loaded.map(drop).map_err(|e| e.or_damaged(SegmentNo(0), 0))
     }
 }

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use benteng_host::{Disk, Open};
+use benteng_host::{Disk, Open, Source};
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
@@ -113,7 +113,7 @@ impl Watermark {
         cipher: &dyn SegmentCipher,
     ) -> Result<Option<Watermark>, Error> {
         let file = match disk.open(&dir.join(FILE), Open::Read).await {
-            Ok(file) => file,
+            Ok(file) => Source::Device.of(file),
             Err(e) if e.is_not_found() => return Ok(None),
             Err(e) => return Err(e.into()),
         };

@@ -53,7 +53,8 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
         return Ok(Healed::Good);
     }
     let damaged = disk.is_quarantined(chunk)?;
-    for node in sources(core, chunk)? {
+    // Last, its own: the page cache may have what the device has lost, or the device gives it after all.
+    for node in sources(core, chunk)?.into_iter().chain(damaged.then_some(core.me)) {
         let theirs = match core.copies.fetch(node, chunk, FETCH).await {
             Ok(theirs) => theirs,
             Err(e) => {

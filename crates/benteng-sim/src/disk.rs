@@ -58,6 +58,15 @@ pub enum DiskCall {
     SyncData,
 }
 
+/// What becomes of a byte on the device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decay {
+    /// A bit flips, while the page cache goes on showing the right one.
+    Beneath,
+    /// Every read of it fails until it is written again. Source: latent sector errors, Bairavasundaram et al., SIGMETRICS 2007.
+    Unreadable,
+}
+
 /// Linux's numbers of the errors that a simulated disk gives.
 #[derive(Clone, Copy)]
 pub(crate) struct Errno(i32);
@@ -264,6 +273,13 @@ impl SimDisk {
         let mut state = self.shared.lock();
         state.flips += 1;
         state.image.flip(path, offset, mask)
+    }
+
+    /// Lets a stored byte decay on the device. Says whether that byte exists.
+    pub(crate) fn decay(&self, path: &Path, offset: u64, how: Decay) -> bool {
+        let mut state = self.shared.lock();
+        state.flips += 1;
+        state.image.decay(path, offset, how)
     }
 
     /// Bits flipped, and files lost, since the disk was new.

@@ -2,6 +2,7 @@
 //! Each is named for its rule and says which planted bugs it must catch.
 
 mod commands; // C: what comes twice, late, past its deadline; clocks
+mod device; // I4: what rots beneath the page cache, and sectors that cannot be read
 mod honest; // I: copies, conditions, damage; K: nonces
 mod journal; // J: torn tails, damage, failed syncs, recycling
 mod lake; // L: commits of tables, and files that go
@@ -65,6 +66,7 @@ pub fn all() -> Vec<Scenario> {
         honest::ALL,
         members::ALL,
         rot::ALL,
+        device::ALL,
         room::ALL,
         lake::ALL,
     ];

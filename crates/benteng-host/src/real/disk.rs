@@ -18,6 +18,7 @@ use nix::sys::statvfs::statvfs;
 use rustix::buffer::spare_capacity;
 use rustix::io::{ReadWriteFlags, pread, preadv2, pwritev};
 
+pub(super) use self::direct::can_bypass;
 use self::direct::{Direct, LARGE};
 use super::pool::{Pace, Pool};
 use crate::{Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
@@ -39,28 +40,42 @@ static ZEROS: [u8; ZEROS_BYTES] = [0; ZEROS_BYTES];
 /// The file system. Files are created with mode 0600, directories with 0700 (I5).
 pub struct RealDisk {
     pool: Arc<Pool>,
-    bulk: Option<Bulk>,
+    bypass: Bypass,
 }
 
-/// What large reads and writes take.
+/// The way past the page cache, and what takes it.
 #[derive(Clone)]
-struct Bulk {
+struct Bypass {
+    uncached: Uncached,
     direct: Arc<Direct>,
     /// These reads wait for the device, as a rule: no fsync shall wait behind them.
     readers: Arc<Pool>,
 }
 
+/// What goes past the page cache.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Uncached {
+    Nothing,
+    LargePieces,
+    EveryRead,
+}
+
 impl RealDisk {
-    /// Starts the threads `benteng-disk-1` to `-4`.
+    /// Starts the threads `benteng-disk-1` to `-4` and `benteng-read-1` to `-4`.
     pub fn new() -> RealDisk {
-        RealDisk { pool: Arc::new(Pool::start("benteng-disk", THREADS, REQUESTS)), bulk: None }
+        RealDisk::with(Uncached::Nothing)
     }
 
     /// As [`RealDisk::new`], but pieces of 1 MiB and more go past the page cache when they are written and synced
-    /// in one, and when they are first read. Starts `benteng-read-1` to `-4`, too.
+    /// in one, and when they are first read.
     pub fn direct() -> RealDisk {
-        let readers = Arc::new(Pool::start("benteng-read", THREADS, REQUESTS));
-        RealDisk { bulk: Some(Bulk { direct: Arc::default(), readers }), ..RealDisk::new() }
+        RealDisk::with(Uncached::LargePieces)
+    }
+
+    fn with(uncached: Uncached) -> RealDisk {
+        let start = |name| Arc::new(Pool::start(name, THREADS, REQUESTS));
+        let bypass = Bypass { uncached, direct: Arc::default(), readers: start("benteng-read") };
+        RealDisk { pool: start("benteng-disk"), bypass }
     }
 
     fn run<T: Send + 'static>(
@@ -89,7 +104,7 @@ impl Default for RealDisk {
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, how: Open) -> Fut<Result<Arc<dyn File>>> {
-        let (pool, bulk) = (self.pool.clone(), self.bulk.clone());
+        let (pool, bypass) = (self.pool.clone(), self.bypass.clone());
         let opened = self.run("open", path, move |path| {
             let mut options = OpenOptions::new();
             options.read(true).write(how != Open::Read).create_new(how == Open::CreateNew).mode(0o600);
@@ -102,7 +117,7 @@ impl Disk for RealDisk {
         let path: Arc<Path> = path.into();
         Box::pin(async move {
             let inner = Arc::new(opened.await?);
-            Ok(Arc::new(RealFile { inner, how, path, pool, bulk }) as Arc<dyn File>)
+            Ok(Arc::new(RealFile { inner, how, path, pool, bypass }) as Arc<dyn File>)
         })
     }
 
@@ -189,14 +204,23 @@ struct RealFile {
     how: Open,
     path: Arc<Path>,
     pool: Arc<Pool>,
-    bulk: Option<Bulk>,
+    bypass: Bypass,
 }
 
 impl RealFile {
     /// The way past the page cache, if `parts` take it. Many small ones do not: they are read one by one.
     fn direct_for(&self, parts: &[Bytes]) -> Option<Arc<Direct>> {
-        let bulk = self.bulk.as_ref().filter(|_| self.how != Open::Read)?;
-        parts.iter().any(|part| part.len() >= LARGE).then(|| bulk.direct.clone())
+        let may = self.how != Open::Read && self.bypass.uncached == Uncached::LargePieces;
+        (may && parts.iter().any(|part| part.len() >= LARGE)).then(|| self.bypass.direct.clone())
+    }
+
+    /// Reads on a thread that does nothing else.
+    fn read_apart<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Direct, &fs::File) -> io::Result<T> + Send + 'static,
+    ) -> Fut<Result<T>> {
+        let Bypass { direct, readers, .. } = self.bypass.clone();
+        RealFile { pool: readers, ..self.clone() }.run("read", Pace::Quick, move |file| read(&direct, file))
     }
 
     fn run<T: Send + 'static>(
@@ -218,12 +242,15 @@ impl File for RealFile {
     }
 
     fn read_at(&self, offset: u64, n: usize) -> Fut<Result<Bytes>> {
-        if n >= LARGE
-            && let Some(Bulk { direct, readers }) = self.bulk.clone()
-        {
-            let file = RealFile { pool: readers, ..self.clone() };
-            return file
-                .run("read", Pace::Quick, move |file| direct.read_at(file, offset, n).map(Bytes::from));
+        match self.bypass.uncached {
+            Uncached::EveryRead => {
+                return self
+                    .read_apart(move |direct, file| direct.read_device(file, offset, n).map(Bytes::from));
+            }
+            Uncached::LargePieces if n >= LARGE => {
+                return self.read_apart(move |direct, file| direct.read_at(file, offset, n).map(Bytes::from));
+            }
+            Uncached::LargePieces | Uncached::Nothing => {}
         }
         let file = self.clone();
         Box::pin(async move {
@@ -234,6 +261,12 @@ impl File for RealFile {
             }
             file.run("read", Pace::Quick, move |file| read_at(file, offset, n).map(Bytes::from)).await
         })
+    }
+
+    fn uncached(self: Arc<Self>) -> Arc<dyn File> {
+        let mut same = RealFile::clone(&self);
+        same.bypass.uncached = Uncached::EveryRead;
+        Arc::new(same)
     }
 
     fn write_at(&self, offset: u64, parts: Vec<Bytes>) -> Fut<Result<()>> {

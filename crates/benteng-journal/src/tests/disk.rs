@@ -137,6 +137,11 @@ fn at(offset: u64) -> usize {
 }
 
 impl File for OpenFile {
+    /// Nothing rots here beneath a cache.
+    fn uncached(self: Arc<Self>) -> Arc<dyn File> {
+        self
+    }
+
     fn len(&self) -> Fut<Result<u64>> {
         self.io("stat", |state, id| Ok(state.inodes[&id].now.len() as u64))
     }

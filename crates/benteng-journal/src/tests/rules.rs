@@ -34,8 +34,14 @@ fn records_come_back_in_order_with_their_bodies() {
             vec![entry("a"), Record { kind: 9, tag: Bytes::from_static(b"r"), body: raw }, entry("b")];
         let places = journal.submit(batch).await.expect("runs").await.expect("durable");
         assert_eq!(&journal.read(places[1]).await.expect("reads").1[..], b"cipher");
-        assert_eq!(&journal.read_range(places[1], 2, 3).await.expect("reads")[..], b"phe");
-        assert!(matches!(journal.read_range(places[1], 2, 5).await, Err(Error::Refused { .. })));
+        assert_eq!(
+            &journal.read_range(places[1], 2, 3, benteng_host::Source::Nearest).await.expect("reads")[..],
+            b"phe"
+        );
+        assert!(matches!(
+            journal.read_range(places[1], 2, 5, benteng_host::Source::Nearest).await,
+            Err(Error::Refused { .. })
+        ));
         assert_eq!(journal.read(places[0]).await.expect("reads").1, super::body_of("a"));
         journal.close().await.expect("closes");
     });

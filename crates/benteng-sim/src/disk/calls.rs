@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_host::{Disk, Error, File, Fut, Open, Result, Space, sleep};
+use benteng_host::{Disk, Error, File, Fut, Open, Result, Source, Space, sleep};
 use bytes::Bytes;
 
 use super::{DiskCall, Errno, InodeId, Shared, State};
@@ -199,7 +199,8 @@ impl Disk for Mount {
         let open = move |state: &mut State| {
             let inode = state.image.open(&at, how)?;
             // Made here, so that a dropped future closes it.
-            Ok(Arc::new(SimFile { mount: Mount { generation, shared }, inode, path: name, how }))
+            let mount = Mount { generation, shared };
+            Ok(Arc::new(SimFile { mount, inode, path: name, how, source: Source::Nearest }))
         };
         let opened = match how {
             Open::CreateNew => self.at_once(DiskCall::Create, "open", path, open),
@@ -252,6 +253,7 @@ struct SimFile {
     inode: InodeId,
     path: Arc<Path>,
     how: Open,
+    source: Source,
 }
 
 impl Drop for SimFile {
@@ -286,10 +288,23 @@ impl File for SimFile {
     }
 
     fn read_at(&self, offset: u64, n: usize) -> Fut<Result<Bytes>> {
-        let inode = self.inode;
+        let (inode, source) = (self.inode, self.source);
         let read =
-            move |state: &mut State| Ok(Bytes::from(state.image.inode(inode)?.cache().read(offset, n)));
+            move |state: &mut State| state.image.inode(inode)?.read(source, offset, n).map(Bytes::from);
         self.mount.at_once(DiskCall::Read, "read", &self.path, read)
+    }
+
+    fn uncached(self: Arc<Self>) -> Arc<dyn File> {
+        let mount = Mount { generation: self.mount.generation, shared: self.mount.shared.clone() };
+        let mut state = self.mount.shared.lock();
+        // One more handle, which is closed like any other.
+        if state.generation == mount.generation
+            && let Ok(inode) = state.image.inode(self.inode)
+        {
+            inode.open += 1;
+        }
+        drop(state);
+        Arc::new(SimFile { mount, path: self.path.clone(), source: Source::Device, ..*self })
     }
 
     fn write_at(&self, offset: u64, parts: Vec<Bytes>) -> Fut<Result<()>> {

@@ -242,6 +242,12 @@ impl Image {
         offset < inode.cache().len()
     }
 
+    pub(super) fn decay(&mut self, path: &Path, offset: u64, how: super::Decay) -> bool {
+        let Ok(inode) = self.file(path).and_then(|inode| self.inode(inode)) else { return false };
+        inode.decay(offset, how);
+        offset < inode.cache().len()
+    }
+
     pub(super) fn evict(&mut self) {
         self.inodes.values_mut().for_each(Inode::evict);
     }

@@ -1,9 +1,14 @@
 //! Contents of one file: what the page cache shows, what the device holds, and the
 //! unsynced changes in between.
 
+use std::collections::BTreeSet;
+use std::io;
+
+use benteng_host::Source;
 use bytes::Bytes;
 
 use super::pages::Pages;
+use super::{Decay, Errno};
 use crate::random::{SimRng, below, coin};
 
 /// The unit that a device writes whole or not at all.
@@ -24,6 +29,16 @@ impl Change {
             Change::Zero { offset, n } => pages.zero(*offset, *n),
             Change::Extend { len } => pages.extend(*len),
             Change::Cut { len } => pages.set_len(*len),
+        }
+    }
+
+    /// Whether the byte `at` is another one afterwards.
+    fn replaces(&self, at: u64) -> bool {
+        match self {
+            Change::Write { offset, bytes } => (*offset..offset + bytes.len() as u64).contains(&at),
+            Change::Zero { offset, n } => (*offset..offset + n).contains(&at),
+            Change::Extend { .. } => false,
+            Change::Cut { len } => *len <= at,
         }
     }
 
@@ -65,6 +80,8 @@ pub(super) struct Inode {
     /// In order of their making, numbered from 1.
     dirty: Vec<(u64, Change)>,
     last: u64,
+    /// Bytes that the device does not give until they are written again.
+    spoiled: BTreeSet<u64>,
     /// Handles that are open.
     pub(super) open: u32,
 }
@@ -74,7 +91,20 @@ impl Inode {
         &self.cache
     }
 
+    /// What a reader gets, through the page cache or past it.
+    pub(super) fn read(&self, source: Source, offset: u64, n: usize) -> io::Result<Vec<u8>> {
+        if self.spoiled.range(offset..offset.saturating_add(n as u64)).next().is_some() {
+            return Err(Errno::EIO.into());
+        }
+        Ok(match source {
+            Source::Nearest => self.cache.read(offset, n),
+            Source::Device if self.dirty.is_empty() => self.durable.read(offset, n),
+            Source::Device => self.written_back().read(offset, n),
+        })
+    }
+
     pub(super) fn change(&mut self, change: Change) {
+        self.spoiled.retain(|at| !change.replaces(*at));
         change.apply(&mut self.cache);
         self.last += 1;
         self.dirty.push((self.last, change));
@@ -109,9 +139,22 @@ impl Inode {
 
     /// Drops clean pages, so that reads show what the device holds.
     pub(super) fn evict(&mut self) {
-        self.cache = self.durable.clone();
+        self.cache = self.written_back();
+    }
+
+    /// What the device holds, with the changes that it is still to get.
+    fn written_back(&self) -> Pages {
+        let mut pages = self.durable.clone();
         for (_, change) in &self.dirty {
-            change.apply(&mut self.cache);
+            change.apply(&mut pages);
+        }
+        pages
+    }
+
+    pub(super) fn decay(&mut self, offset: u64, how: Decay) {
+        match how {
+            Decay::Beneath => self.durable.flip(offset, 1),
+            Decay::Unreadable => drop(self.spoiled.insert(offset)),
         }
     }
 

@@ -61,6 +61,11 @@ impl Direct {
         if self.recent.lock().unwrap_or_else(PoisonError::into_inner).again(read) {
             return super::read_at(file, offset, n);
         }
+        self.read_device(file, offset, n)
+    }
+
+    /// The same, of any length and however often, from the device.
+    pub(super) fn read_device(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
         let n = super::held(file, offset, n)?;
         self.bypass(file, OFlag::O_RDONLY, |file, buffer| read_blocks(file, buffer, offset, n))
             .unwrap_or_else(|| super::read_at(file, offset, n))
@@ -105,10 +110,15 @@ impl Direct {
     }
 }
 
+/// Whether the file system of `file` goes this way; a warning the first time that one does not.
+pub(in crate::real) fn can_bypass(file: &fs::File) -> bool {
+    reopen(file, OFlag::O_RDONLY).inspect_err(refused).is_ok()
+}
+
 fn refused(error: &io::Error) {
     static SAID: Once = Once::new();
     SAID.call_once(|| {
-        tracing::warn!(%error, "direct I/O was refused, the page cache is used; if it stays so, set node.direct_io = false");
+        tracing::warn!(%error, "direct I/O was refused: the page cache is used, and no scrub sees what rots beneath it; use ext4 or XFS");
     });
 }
 

@@ -1,7 +1,7 @@
 //! Every block of a store from its files again, and the end of a store that is damaged.
 //!
 //! RocksDB verifies what it reads, and reads what is asked for often from its cache: what rots beneath stays
-//! unseen. So the files are opened a second time, read-only and without a cache, and read from end to end. Blocks that
+//! unseen. So the files are opened a second time, read-only and past all caches, and read from end to end. Blocks that
 //! a range tombstone covers as a whole may be passed over: they are nobody's any more, and go with the next compaction.
 
 use std::fs::{self, File};
@@ -10,9 +10,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use rocksdb::{BlockBasedOptions, DB, ErrorKind, Options, ReadOptions};
 
 use crate::Verified;
+use crate::real::disk::can_bypass;
 
 /// In a store that was given up.
 const MARK: &str = "CONDEMNED";
@@ -20,18 +22,33 @@ const MARK: &str = "CONDEMNED";
 /// opened looks like a damaged store for a moment.
 const TRIES: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
+/// A file that does not come back, and a sector that does not: RocksDB gives errno as text alone.
+const LOST: [&str; 3] = ["No such file", "Input/output error", "No data available"];
+/// A call reads one part in so many of the store at least. To open it reads the index and filter of every table, which
+/// are about as much.
+const CALLS_MAX: u64 = 64;
 
 /// Reads keys and values behind `after` until `budget` bytes. Errors: damage is `InvalidData`.
 pub(super) fn read_again(path: &Path, after: Option<&[u8]>, budget: u64) -> io::Result<Verified> {
+    let mut options = Options::default();
+    let mut table = BlockBasedOptions::default();
+    table.disable_cache();
+    options.set_block_based_table_factory(&table);
+    options.set_paranoid_checks(true);
+    // All files are opened at once: what is compacted meanwhile can still be read.
+    options.set_max_open_files(-1);
+    options.set_use_direct_reads(File::open(path.join("CURRENT")).is_ok_and(|file| can_bypass(&file)));
+    if after.is_none() {
+        evict_manifest(path)?;
+    }
     let mut tried = 1;
     loop {
-        match once(path, after, budget) {
+        match once(&options, path, after, budget) {
             Err(e) if tried < TRIES && matches!(e.kind(), ErrorKind::Corruption | ErrorKind::IOError) => {
                 tried += 1;
                 std::thread::sleep(PAUSE);
             }
-            // A file that does not come back is lost.
-            Err(e) if AsRef::<str>::as_ref(&e).contains("No such file") => {
+            Err(e) if LOST.iter().any(|text| AsRef::<str>::as_ref(&e).contains(text)) => {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, e));
             }
             ended => return ended.map_err(super::io_error),
@@ -39,15 +56,29 @@ pub(super) fn read_again(path: &Path, after: Option<&[u8]>, budget: u64) -> io::
     }
 }
 
-fn once(path: &Path, after: Option<&[u8]>, budget: u64) -> Result<Verified, rocksdb::Error> {
-    let mut table = BlockBasedOptions::default();
-    table.disable_cache();
-    let mut options = Options::default();
-    options.set_block_based_table_factory(&table);
-    options.set_paranoid_checks(true);
-    // All files are opened at once: what is compacted meanwhile can still be read.
-    options.set_max_open_files(-1);
-    let db = DB::open_for_read_only(&options, path, false)?;
+/// Takes the list of tables, and the file that names it, out of the page cache: RocksDB reads only tables past it.
+fn evict_manifest(path: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let is_list =
+            entry.file_name().to_str().is_some_and(|name| name == "CURRENT" || name.starts_with("MANIFEST"));
+        // One that does not open was replaced, or RocksDB says what is the matter.
+        if is_list && let Ok(file) = File::open(entry.path()) {
+            posix_fadvise(&file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED)?;
+        }
+    }
+    Ok(())
+}
+
+fn once(
+    options: &Options,
+    path: &Path,
+    after: Option<&[u8]>,
+    budget: u64,
+) -> Result<Verified, rocksdb::Error> {
+    let db = DB::open_for_read_only(options, path, false)?;
+    let whole = db.property_int_value(rocksdb::properties::LIVE_SST_FILES_SIZE)?.unwrap_or(0);
+    let budget = budget.max(whole / CALLS_MAX);
     let mut read = ReadOptions::default();
     read.set_verify_checksums(true);
     read.fill_cache(false);
