@@ -1,5 +1,6 @@
 """The machine under the systems: what its disk takes without any, and its page cache."""
 
+import mmap
 import os
 import shutil
 import time
@@ -12,13 +13,15 @@ COPIES = 3
 
 
 def bare_disk(folder: Path, seconds: int) -> float:
-    """MiB/s of objects if nothing were done but to write three copies to new files, and to sync each 16 MiB."""
-    body = os.urandom(16 * MIB)
+    """MiB/s of objects if nothing were done but to write three copies to new files, past the page cache, and to sync each 16 MiB."""
+    body = mmap.mmap(-1, 16 * MIB, mmap.MAP_PRIVATE)
+    body.madvise(mmap.MADV_HUGEPAGE)
+    body.write(os.urandom(len(body)))
     folder.mkdir()
     began = time.monotonic()
 
     def write(copy: int) -> int:
-        with open(folder / str(copy), "wb", buffering=0) as file:
+        with open(folder / str(copy), "wb", buffering=0, opener=lambda path, flags: os.open(path, flags | os.O_DIRECT)) as file:
             while time.monotonic() < began + seconds:
                 file.write(body)
                 os.fdatasync(file.fileno())
