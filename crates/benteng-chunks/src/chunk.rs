@@ -113,7 +113,7 @@ impl ChunkHeader {
     }
 
     /// The first frame, from `first` on, whose bytes in `parts` fail their checksum.
-    pub(crate) fn bad_frame(&self, first: u32, parts: &[Bytes]) -> Option<u32> {
+    pub(crate) fn bad_frame(&self, first: u32, parts: &[impl AsRef<[u8]>]) -> Option<u32> {
         let frame_bytes = usize::try_from(self.frame_bytes).unwrap_or(usize::MAX);
         let mut frame = first;
         let mut digest = Digest::new(CrcAlgorithm::Crc32Iscsi);
@@ -123,7 +123,7 @@ impl ChunkHeader {
             self.frame_crcs.get(index).is_some_and(|crc| u64::from(*crc) == digest.finalize())
         };
         for part in parts {
-            let mut rest = &part[..];
+            let mut rest = part.as_ref();
             while !rest.is_empty() {
                 let n = rest.len().min(frame_bytes - inside);
                 digest.update(&rest[..n]);

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Clock, Fut, Host, Kv, Source, probe, witness, witnessed};
+use benteng_host::{Buffer, Clock, Fut, Host, Kv, Source, probe, witness, witnessed};
 use benteng_journal::{
     Batches, Journal, NoCipher, OnDamage, Options, Place, ReleaseOrder, Replay, SegmentNo,
 };
@@ -225,17 +225,16 @@ impl Store {
         frames: Range<u32>,
     ) -> Result<Bytes, Error> {
         // A quarantined chunk may have sound frames; they are as good as any.
-        self.read_if(source, id, frames, |header, first, bytes| {
-            header.bad_frame(first, std::slice::from_ref(bytes)).is_none()
-        })
-        .await
+        self.read_if(source, id, frames, |header, first, bytes| header.bad_frame(first, &[bytes]).is_none())
+            .await
+            .map(Buffer::freeze)
     }
 
     /// The bytes of some frames as they lie on the device, for whoever authenticates them. If they do not
     /// authenticate, [`Store::read`] finds out why.
     ///
     /// Errors: as [`Store::read`].
-    pub async fn read_unverified(&self, id: ChunkId, frames: Range<u32>) -> Result<Bytes, Error> {
+    pub async fn read_unverified(&self, id: ChunkId, frames: Range<u32>) -> Result<Buffer, Error> {
         self.read_if(Source::Nearest, id, frames, |_, _, _| true).await
     }
 
@@ -245,8 +244,8 @@ impl Store {
         source: Source,
         id: ChunkId,
         frames: Range<u32>,
-        sound: impl Fn(&ChunkHeader, u32, &Bytes) -> bool,
-    ) -> Result<Bytes, Error> {
+        sound: impl Fn(&ChunkHeader, u32, &[u8]) -> bool,
+    ) -> Result<Buffer, Error> {
         let mut live = self.index.live(id)?;
         for _ in 0..LOOKUPS_MAX {
             let (offset, len) = live.header.extent(&frames)?;

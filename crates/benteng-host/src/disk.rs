@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::planted::{Bug, planted};
-use crate::{Error, Fut, Result};
+use crate::{Buffer, Error, Fut, Result};
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +79,11 @@ pub trait File: Send + Sync {
     fn len(&self) -> Fut<Result<u64>>;
     /// Reads `n` bytes at `offset`; fewer only at the end of the file.
     fn read_at(&self, offset: u64, n: usize) -> Fut<Result<Bytes>>;
+    /// As [`File::read_at`], for whoever changes the bytes where they lie.
+    fn read_mut(&self, offset: u64, n: usize) -> Fut<Result<Buffer>> {
+        let read = self.read_at(offset, n);
+        Box::pin(async move { read.await.map(Buffer::from) })
+    }
     /// The same file, whose reads come from the device whatever the page cache holds, and leave nothing in it: for
     /// whoever looks for what has rotted beneath (I4).
     fn uncached(self: Arc<Self>) -> Arc<dyn File>;

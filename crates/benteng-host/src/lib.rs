@@ -10,6 +10,7 @@
 //! Not here: sealing of values (`benteng-keys`), records and group commit
 //! (`benteng-journal`), TLS and framing (`benteng-rpc`).
 
+mod buffer; // bytes that their reader may change in place
 #[cfg(debug_assertions)]
 pub mod conformance; // behaviour that every Disk and Kv must show
 mod disk; // files by name, positional I/O, explicit durability
@@ -29,6 +30,7 @@ mod time; // monotonic and wall clocks
 
 use std::sync::Arc;
 
+pub use buffer::Buffer;
 pub use disk::{Disk, File, Open, Source, Space, WriteSyncError};
 pub use error::{Error, Result};
 pub use fate::Fate;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Host, Source, Task};
+use benteng_host::{Buffer, Host, Source, Task};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -275,7 +275,7 @@ impl Journal {
         offset: u32,
         len: u32,
         source: Source,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Buffer, Error> {
         self.table.read_range(place, offset, len, source).await
     }
 

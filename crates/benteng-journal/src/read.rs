@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use benteng_host::Source;
+use benteng_host::{Buffer, Source};
 use bytes::Bytes;
 
 use crate::error::Error;
@@ -43,7 +43,7 @@ impl Table {
         offset: u32,
         len: u32,
         source: Source,
-    ) -> Result<Bytes, Error> {
+    ) -> Result<Buffer, Error> {
         if offset.checked_add(len).is_none_or(|end| end > place.body_len) {
             return Err(Error::refused(format!(
                 "to read {len} bytes at {offset} of a body of {} bytes",
@@ -53,7 +53,7 @@ impl Table {
         let (segment, reader) = self.at(place).await.map_err(|e| e.or_damaged(place.segment, 0))?;
         let n = usize::try_from(len).unwrap_or(usize::MAX);
         let at = place.offset + HEADER as u64 + u64::from(place.tag_len) + u64::from(offset);
-        let read = source.of(reader.file.clone()).read_at(at, n).await;
+        let read = source.of(reader.file.clone()).read_mut(at, n).await;
         let bytes = read.map_err(|e| Error::from(e).or_damaged(place.segment, at))?;
         drop(segment);
         if bytes.len() < n {

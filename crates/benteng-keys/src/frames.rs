@@ -6,6 +6,7 @@
 //! stands on the part's last frame, so a cut part does not open. AAD = format version, blob,
 //! part, attempt, chunk sequence: a frame opens nowhere but at its own place.
 
+use benteng_host::Buffer;
 use benteng_host::planted::{Bug, planted};
 use benteng_meta::ids::{Attempt, BlobId, ChunkId, PartNumber};
 use bytes::{Bytes, BytesMut};
@@ -212,10 +213,15 @@ impl Opener {
     /// Errors: `FrameBounds` if the bytes are not whole frames of that chunk; `Frame` if one
     /// does not authenticate: flipped, reordered, cut, or of another place (I4). Nothing of
     /// the plaintext is returned then.
-    pub fn open_frames(&self, sequence: u32, first_frame: u32, ciphertext: Bytes) -> Result<Bytes> {
+    pub fn open_frames(
+        &self,
+        sequence: u32,
+        first_frame: u32,
+        ciphertext: impl Into<Buffer>,
+    ) -> Result<Bytes> {
+        let mut buffer = ciphertext.into();
         let blob = self.frames.blob;
-        let bounds = Error::FrameBounds { blob, sequence, first_frame, len: ciphertext.len() };
-        let mut buffer = ciphertext.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
+        let bounds = Error::FrameBounds { blob, sequence, first_frame, len: buffer.len() };
         let aad = self.frames.aad(sequence);
         let frames_of_part = self.layout.frames();
         let (mut read, mut written, mut frame) = (0, 0, first_frame);
@@ -240,8 +246,7 @@ impl Opener {
             written += plain;
             frame += 1;
         }
-        buffer.truncate(written);
-        Ok(buffer.freeze())
+        Ok(buffer.freeze().slice(..written))
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use benteng_consensus::Group;
-use benteng_host::{Clock, Mono};
+use benteng_host::{Buffer, Clock, Mono};
 use benteng_keys::{FRAME_CIPHER, Sealed, frame_crcs_match};
 use benteng_meta::codec;
 use benteng_meta::codec::Versioned;
@@ -152,7 +152,7 @@ impl Copies {
         id: ChunkId,
         frames: Range<u32>,
         reader: Origin,
-    ) -> Result<Bytes, CopyError> {
+    ) -> Result<Buffer, CopyError> {
         fence::may_read(&self.group, self.me, reader.incarnation)?;
         self.disk.read_unverified(id, frames).await
     }

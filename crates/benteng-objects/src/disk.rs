@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use benteng_chunks::{Mark, Store};
+use benteng_host::Buffer;
 use benteng_meta::ids::*;
 use bytes::Bytes;
 
@@ -78,7 +79,7 @@ impl Disk {
     }
 
     /// Whole frames of a chunk, for whoever authenticates them.
-    pub(crate) async fn read_unverified(&self, id: ChunkId, frames: Range<u32>) -> Result<Bytes, CopyError> {
+    pub(crate) async fn read_unverified(&self, id: ChunkId, frames: Range<u32>) -> Result<Buffer, CopyError> {
         self.0.read_unverified(id, frames).await.map_err(|e| said(id, e))
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Mono, probe, sleep};
+use benteng_host::{Buffer, Mono, probe, sleep};
 use benteng_keys::{Dek, Opener, PartLayout, Piece};
 use benteng_meta::PartRow;
 use benteng_meta::ids::*;
@@ -219,7 +219,7 @@ async fn fetch_from(
         }
     }
     let cipher = core.copies.read(node, *chunk, frames, reader, core.limits.read_deadline).await?;
-    open(want, cipher).map_err(|why| {
+    open(want, cipher.into()).map_err(|why| {
         probe("copy_did_not_authenticate");
         metrics::counter!("benteng_objects_copies_not_authentic_total").increment(1);
         tracing::error!(%chunk, node = node.0, error = %why, "a stored copy does not authenticate");
@@ -228,7 +228,7 @@ async fn fetch_from(
 }
 
 /// The plain bytes of a piece.
-fn open(want: &Want, cipher: Bytes) -> std::result::Result<Bytes, String> {
+fn open(want: &Want, cipher: Buffer) -> std::result::Result<Bytes, String> {
     let Want { opener, piece, .. } = want;
     let plain = opener.open_frames(piece.sequence, piece.frames.start, cipher).map_err(|e| e.to_string())?;
     if plain.len() < piece.skip + piece.take {

@@ -4,6 +4,7 @@
 //! runs to its end all the same: after cancelling a write the range is undefined.
 
 mod direct; // large pieces, past the page cache
+mod pages; // memory that is lent to readers
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
@@ -21,7 +22,7 @@ use rustix::io::{ReadWriteFlags, pread, preadv2, pwritev};
 pub(super) use self::direct::can_bypass;
 use self::direct::{Direct, LARGE};
 use super::pool::{Pace, Pool};
-use crate::{Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
+use crate::{Buffer, Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
 
 /// Threads: one that only reads and writes, three that also wait for the device.
 const THREADS: usize = 4;
@@ -67,7 +68,7 @@ impl RealDisk {
     }
 
     /// As [`RealDisk::new`], but pieces of 1 MiB and more go past the page cache when they are written and synced
-    /// in one, and when they are first read.
+    /// in one, and when they are read, unless that is often.
     pub fn direct() -> RealDisk {
         RealDisk::with(Uncached::LargePieces)
     }
@@ -242,13 +243,18 @@ impl File for RealFile {
     }
 
     fn read_at(&self, offset: u64, n: usize) -> Fut<Result<Bytes>> {
+        let read = self.read_mut(offset, n);
+        Box::pin(async move { read.await.map(Buffer::freeze) })
+    }
+
+    fn read_mut(&self, offset: u64, n: usize) -> Fut<Result<Buffer>> {
         match self.bypass.uncached {
             Uncached::EveryRead => {
                 return self
-                    .read_apart(move |direct, file| direct.read_device(file, offset, n).map(Bytes::from));
+                    .read_apart(move |direct, file| direct.read_copied(file, offset, n).map(Buffer::from));
             }
             Uncached::LargePieces if n >= LARGE => {
-                return self.read_apart(move |direct, file| direct.read_at(file, offset, n).map(Bytes::from));
+                return self.read_apart(move |direct, file| direct.read_at(file, offset, n));
             }
             Uncached::LargePieces | Uncached::Nothing => {}
         }
@@ -259,7 +265,7 @@ impl File for RealFile {
                 tokio::task::coop::consume_budget().await;
                 return Ok(cached.into());
             }
-            file.run("read", Pace::Quick, move |file| read_at(file, offset, n).map(Bytes::from)).await
+            file.run("read", Pace::Quick, move |file| read_at(file, offset, n).map(Buffer::from)).await
         })
     }
 

@@ -100,8 +100,8 @@ proptest! {
     #[test]
     fn garbage_is_refused_without_panic(sequence: u32, frame: u32, bytes: Vec<u8>, len: u64) {
         let opener = Opener::new(dek().part_key(PART, ATTEMPT, &SALT), blob(), PART, ATTEMPT, len);
-        prop_assert!(opener.open_frames(sequence, frame, bytes.clone().into()).is_err());
-        prop_assert!(opener.open_frames(0, 0, bytes.into()).is_err());
+        prop_assert!(opener.open_frames(sequence, frame, bytes.clone()).is_err());
+        prop_assert!(opener.open_frames(0, 0, bytes).is_err());
     }
 }
 
@@ -131,7 +131,7 @@ fn i4_a_flipped_bit_anywhere_in_a_frame_is_refused() {
         assert!(!frame_crcs_match(&bad, &sealed.frame_crcs), "CRC misses bit {bit}");
         let frame = u32::from(bit / 8 >= FRAME_CIPHER);
         let want = Error::Frame { blob: blob(), sequence: 0, frame };
-        assert_eq!(opener.open_frames(0, 0, bad.into()), Err(want), "bit {bit}");
+        assert_eq!(opener.open_frames(0, 0, bad), Err(want), "bit {bit}");
     }
 }
 
@@ -145,8 +145,8 @@ fn i4_frames_of_another_place_are_refused() {
         |chunk: usize, n: usize| chunks[chunk].bytes().slice(n * FRAME_CIPHER..(n + 1) * FRAME_CIPHER);
     assert!(opener.open_frames(0, 1, frame(0, 1)).is_ok());
     assert!(opener.open_frames(0, 0, frame(0, 1)).is_err(), "reordered");
-    assert!(opener.open_frames(0, 0, [frame(0, 0), frame(0, 2)].concat().into()).is_err(), "one dropped");
-    assert!(opener.open_frames(0, 0, [frame(0, 0), frame(0, 0)].concat().into()).is_err(), "one doubled");
+    assert!(opener.open_frames(0, 0, [frame(0, 0), frame(0, 2)].concat()).is_err(), "one dropped");
+    assert!(opener.open_frames(0, 0, [frame(0, 0), frame(0, 0)].concat()).is_err(), "one doubled");
     assert!(opener.open_frames(0, 0, frame(1, 0)).is_err(), "of the next chunk");
     assert!(opener.open_frames(1, 0, frame(0, 0)).is_err(), "of the chunk before");
     let others = [
@@ -174,7 +174,7 @@ fn i4_a_cut_part_is_refused() {
     for len in [0, 1, TAG, FRAME_CIPHER - 1, FRAME_CIPHER + 1, bytes.len() - 1] {
         assert!(right.open_frames(0, 0, bytes.slice(..len)).is_err(), "cut to {len}");
     }
-    assert!(right.open_frames(0, 0, [&bytes[..], &[0; 17]].concat().into()).is_err(), "bytes behind the end");
+    assert!(right.open_frames(0, 0, [&bytes[..], &[0; 17]].concat()).is_err(), "bytes behind the end");
 }
 
 #[test]

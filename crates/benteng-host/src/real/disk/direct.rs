@@ -1,10 +1,10 @@
 //! Large pieces go between the device and a few buffers of ours, past the page cache (open(2), `O_DIRECT`;
 //! decision 0021). Whole blocks only: the ends of a write go through the cache, those of a read are cut off.
-//! What is read again soon is worth its room in the cache, and goes through it.
+//! What is read again and again is worth its room in the cache, and goes through it.
 //!
 //! A write is durable after `fdatasync`, as any other.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::sync::{Mutex, Once, PoisonError};
@@ -14,6 +14,9 @@ use bytes::Bytes;
 use memmap2::{Advice, MmapMut};
 use nix::fcntl::OFlag;
 
+use super::pages::{PAGE_BYTES, Pages};
+use crate::Buffer;
+
 /// From this length on a read, or a part of a write, is large.
 pub(super) const LARGE: usize = 1 << 20;
 /// Offsets and lengths are multiples of this.
@@ -22,33 +25,40 @@ const BLOCK: usize = 4096;
 const BUFFER_BYTES: usize = 6 << 20;
 /// Reads that are remembered: a GiB at least.
 const RECALLED: usize = 1024;
+/// From this read of a piece on it goes through the page cache. To bring it there costs as much as several reads from a
+/// fast device, and gains only beside a slow one (decision 0022).
+const HOT: u8 = 8;
 
 /// What large reads and writes of one disk share.
 #[derive(Default)]
 pub(super) struct Direct {
     /// As many buffers as threads have used at once.
     idle: Mutex<Vec<MmapMut>>,
+    pages: Pages,
     recent: Mutex<Recent>,
 }
 
-/// Inode and offset of the latest reads, without their bytes. Source: the queue A1out of Johnson and Shasha, "2Q", 1994.
+/// Inode and offset of the latest reads, without their bytes, and how often each came.
+/// Source: the queue A1out of Johnson and Shasha, "2Q", 1994.
 #[derive(Default)]
 struct Recent {
-    known: BTreeSet<(u64, u64)>,
+    times: BTreeMap<(u64, u64), u8>,
     oldest_first: VecDeque<(u64, u64)>,
 }
 
 impl Recent {
-    /// Notes a read; whether it is among them already.
-    fn again(&mut self, read: (u64, u64)) -> bool {
-        if !self.known.insert(read) {
-            return true;
+    /// Notes a read; whether it has come often.
+    fn is_hot(&mut self, read: (u64, u64)) -> bool {
+        let times = self.times.entry(read).or_default();
+        *times = times.saturating_add(1);
+        if *times > 1 {
+            return *times >= HOT;
         }
         self.oldest_first.push_back(read);
         if self.oldest_first.len() > RECALLED
             && let Some(oldest) = self.oldest_first.pop_front()
         {
-            self.known.remove(&oldest);
+            self.times.remove(&oldest);
         }
         false
     }
@@ -56,16 +66,39 @@ impl Recent {
 
 impl Direct {
     /// As [`super::read_at`].
-    pub(super) fn read_at(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
+    pub(super) fn read_at(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Buffer> {
         let read = (file.metadata()?.ino(), offset);
-        if self.recent.lock().unwrap_or_else(PoisonError::into_inner).again(read) {
-            return super::read_at(file, offset, n);
+        if self.recent.lock().unwrap_or_else(PoisonError::into_inner).is_hot(read) {
+            return super::read_at(file, offset, n).map(Buffer::from);
         }
-        self.read_device(file, offset, n)
+        match self.read_lent(file, offset, n)? {
+            Some(lent) => Ok(lent),
+            None => self.read_copied(file, offset, n).map(Buffer::from),
+        }
     }
 
-    /// The same, of any length and however often, from the device.
-    pub(super) fn read_device(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
+    /// All `n` bytes in one call, where the device has put them; `None` leaves whatever else is the matter to
+    /// [`Direct::read_copied`].
+    fn read_lent(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Option<Buffer>> {
+        let skip = within_block(offset);
+        if n > PAGE_BYTES - skip {
+            return Ok(None);
+        }
+        let (Some(mut page), Ok(file)) = (self.pages.lend(), reopen(file, OFlag::O_RDONLY)) else {
+            return Ok(None);
+        };
+        let end = skip + n;
+        match file.read_at(&mut page[..end.next_multiple_of(BLOCK)], offset - skip as u64) {
+            Ok(read) => Ok((read >= end).then(|| page.into_buffer(skip..end))),
+            Err(e) if matches!(e.kind(), io::ErrorKind::Interrupted | io::ErrorKind::InvalidInput) => {
+                Ok(None)
+            }
+            Err(e) => Err(e),
+        }
+    }
+
+    /// As [`super::read_at`], from the device however often it is asked.
+    pub(super) fn read_copied(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
         let n = super::held(file, offset, n)?;
         self.bypass(file, OFlag::O_RDONLY, |file, buffer| read_blocks(file, buffer, offset, n))
             .unwrap_or_else(|| super::read_at(file, offset, n))
@@ -186,11 +219,12 @@ mod tests {
     use nix::errno::Errno;
     use proptest::prelude::*;
 
+    use super::super::pages::PAGES_MAX;
     use super::*;
 
-    /// At, and beside, the ends of blocks and of the buffer.
+    /// At, and beside, the ends of blocks, of a page and of the buffer.
     fn edge() -> impl Strategy<Value = usize> {
-        let whole = prop::sample::select(vec![0, BLOCK, LARGE, BUFFER_BYTES]);
+        let whole = prop::sample::select(vec![0, BLOCK, LARGE, PAGE_BYTES - BLOCK, BUFFER_BYTES]);
         (whole, prop_oneof![Just(0), Just(1), Just(BLOCK - 1), 0..BLOCK])
             .prop_map(|(whole, more)| whole + more)
     }
@@ -214,18 +248,33 @@ mod tests {
                 model[at..at + written.len()].copy_from_slice(&written);
             }
             let wanted = &model[from.min(model.len())..(from + n).min(model.len())];
-            prop_assert!(direct.read_at(&file, from as u64, n)? == wanted);
+            // All are held: the first from lent pages, the last through the cache.
+            let reads = (0..HOT).map(|_| direct.read_at(&file, from as u64, n)).collect::<io::Result<Vec<_>>>()?;
+            prop_assert!(reads.iter().all(|read| **read == *wanted));
+            prop_assert!(direct.read_copied(&file, from as u64, n)? == wanted);
             prop_assert!(super::super::read_at(&file, 0, usize::MAX)? == model);
         }
     }
 
     #[test]
-    fn a_read_is_known_until_many_others_have_come() {
+    fn a_read_that_came_often_is_hot_until_many_others_have_come() {
         let mut recent = Recent::default();
-        assert!(!recent.again((1, 0)) && recent.again((1, 0)));
-        assert!((0..).take(RECALLED).all(|offset| !recent.again((2, offset))));
-        assert!(!recent.again((1, 0)));
-        assert_eq!(recent.known.len(), RECALLED);
+        assert!((1..HOT).all(|_| !recent.is_hot((1, 0))));
+        assert!((0..1000).all(|_| recent.is_hot((1, 0))));
+        assert!((0..).take(RECALLED).all(|offset| !recent.is_hot((2, offset))));
+        assert!(!recent.is_hot((1, 0)));
+        assert_eq!(recent.times.len(), RECALLED);
+    }
+
+    #[test]
+    fn i7_readers_that_keep_all_pages_hold_nobody_up() {
+        let path = std::env::current_exe().expect("has a name");
+        let (file, direct) = (fs::File::open(&path).expect("opens"), Direct::default());
+        let read = |at: usize| direct.read_at(&file, at as u64, LARGE).expect("reads");
+        let kept: Vec<Buffer> = (0..PAGES_MAX + 2).map(read).collect();
+        assert!(direct.pages.lend().is_none(), "pages were lent");
+        let whole = fs::read(path).expect("reads");
+        assert!(kept.iter().enumerate().all(|(at, read)| **read == whole[at..at + LARGE]));
     }
 
     #[test]
