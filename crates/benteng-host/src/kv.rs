@@ -105,6 +105,7 @@ pub trait Kv: KvView {
 
     /// Reads what is stored behind the key `after` again, from the device rather than from a cache, and holds it
     /// against its checksums until about `budget` bytes are read (I4). What is not durable yet need not be read.
+    /// A store of 64 MiB or more may take a sixty-fourth of itself for the budget.
     ///
     /// Errors: damage is `InvalidData`; anything else says nothing about the bytes.
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>>;

@@ -24,9 +24,9 @@ const TRIES: u32 = 5;
 const PAUSE: Duration = Duration::from_millis(200);
 /// A file that does not come back, and a sector that does not: RocksDB gives errno as text alone.
 const LOST: [&str; 3] = ["No such file", "Input/output error", "No data available"];
-/// A call reads one part in so many of the store at least. To open it reads the index and filter of every table, which
-/// are about as much.
-const CALLS_MAX: u64 = 64;
+/// A call reads a MiB at least for each so many bytes of the store: to open it reads the index and filter of every
+/// table, which are about as much.
+const STORED_PER_MIB: u64 = 64 << 20;
 
 /// Reads keys and values behind `after` until `budget` bytes. Errors: damage is `InvalidData`.
 pub(super) fn read_again(path: &Path, after: Option<&[u8]>, budget: u64) -> io::Result<Verified> {
@@ -78,7 +78,7 @@ fn once(
 ) -> Result<Verified, rocksdb::Error> {
     let db = DB::open_for_read_only(options, path, false)?;
     let whole = db.property_int_value(rocksdb::properties::LIVE_SST_FILES_SIZE)?.unwrap_or(0);
-    let budget = budget.max(whole / CALLS_MAX);
+    let budget = budget.max((whole / STORED_PER_MIB) << 20);
     let mut read = ReadOptions::default();
     read.set_verify_checksums(true);
     read.fill_cache(false);
