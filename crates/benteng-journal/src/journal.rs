@@ -268,7 +268,7 @@ impl Journal {
     /// `len` bytes at `offset` of the stored body at `place`, **unverified**: for raw bodies
     /// whose reader has checksums of its own.
     ///
-    /// Errors: as [`Journal::read`]; what the device cannot read is `Damaged`.
+    /// Errors: as [`Journal::read`]; what the device fails to read twice is `Damaged`.
     pub async fn read_range(
         &self,
         place: Place,

@@ -44,17 +44,34 @@ impl Table {
         len: u32,
         source: Source,
     ) -> Result<Buffer, Error> {
+        match self.read_range_once(place, offset, len, source).await {
+            // One failure may be the cable's: a good copy is not given up for it.
+            Err(Error::Io(error)) if error.is_unreadable() => {
+                tracing::warn!(%error, "a read failed and is made again");
+                let again = self.read_range_once(place, offset, len, source).await;
+                again.map_err(|e| e.or_damaged(place.segment, place.offset))
+            }
+            done => done,
+        }
+    }
+
+    async fn read_range_once(
+        &self,
+        place: Place,
+        offset: u32,
+        len: u32,
+        source: Source,
+    ) -> Result<Buffer, Error> {
         if offset.checked_add(len).is_none_or(|end| end > place.body_len) {
             return Err(Error::refused(format!(
                 "to read {len} bytes at {offset} of a body of {} bytes",
                 place.body_len
             )));
         }
-        let (segment, reader) = self.at(place).await.map_err(|e| e.or_damaged(place.segment, 0))?;
+        let (segment, reader) = self.at(place).await?;
         let n = usize::try_from(len).unwrap_or(usize::MAX);
         let at = place.offset + HEADER as u64 + u64::from(place.tag_len) + u64::from(offset);
-        let read = source.of(reader.file.clone()).read_mut(at, n).await;
-        let bytes = read.map_err(|e| Error::from(e).or_damaged(place.segment, at))?;
+        let bytes = source.of(reader.file.clone()).read_mut(at, n).await?;
         drop(segment);
         if bytes.len() < n {
             return Err(Error::damaged(place.segment, at, "the segment's file is cut short"));
