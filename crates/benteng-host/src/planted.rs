@@ -181,6 +181,8 @@ bugs! {
     ScrubCached = "I4",
     /// What the device cannot read is an error each time, and no damage.
     UnreadableStays = "I4",
+    /// The file of a segment with a bad sector is used again.
+    DamageRecycled = "I4",
     /// A damaged copy ends the read, though others are good.
     DamageIsFinal = "I4",
 }

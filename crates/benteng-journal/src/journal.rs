@@ -276,7 +276,7 @@ impl Journal {
         len: u32,
         source: Source,
     ) -> Result<Buffer, Error> {
-        self.table.read_range(place, offset, len, source).await
+        self.table.read_range(place, offset, len, source).await.inspect_err(|e| self.table.note(e))
     }
 
     /// Visits the tags of one live segment, oldest first; bodies are `None`.
@@ -319,7 +319,7 @@ impl Journal {
     ///
     /// Errors: `Damaged` at the first byte that is wrong or cannot be read, to go on behind its segment; `Io`.
     pub async fn verify(&self, mark: Mark, budget: u64, raw: RawBodies) -> Result<Verified, Error> {
-        self.table.verify(mark, budget, raw).await
+        self.table.verify(mark, budget, raw).await.inspect_err(|e| self.table.note(e))
     }
 
     /// Reads the watermark again (J7). One that is damaged is mended by the next [`Journal::roll`].
@@ -334,7 +334,7 @@ impl Journal {
         self.table.newest()
     }
 
-    /// Frees whole segments: durably noted first, their files recycled once unread. The
+    /// Frees whole segments: durably noted first, their files recycled once unread, or removed if they were damaged. The
     /// caller promises that what he needs of them is durable elsewhere (J5).
     ///
     /// Errors: `Refused` (order, or the newest segment); `Io` (full), nothing is released.

@@ -20,6 +20,8 @@ use crate::stats::{Counters, Stats};
 pub(crate) enum Errand {
     /// A released segment's file is no longer read.
     Recycle(PathBuf),
+    /// The same, and it was damaged. A start reads all of the newest segment (J2): a bad sector of an earlier life would end it.
+    Discard(PathBuf),
     /// A spare was taken.
     Taken,
 }
@@ -127,7 +129,7 @@ impl Spares {
         Ok(())
     }
 
-    /// What a spare file is good for; `None`: too small.
+    /// What a spare file is good for; `None`: too small, or unreadable.
     async fn inspect(&self, path: &Path) -> benteng_host::Result<Option<Spare>> {
         let file = self.host.disk.open(path, Open::Read).await?;
         let bytes = file.len().await?;
@@ -135,8 +137,14 @@ impl Spares {
             return Ok(None);
         }
         let block = usize::try_from(HEADER_BYTES).expect("4096 fits");
-        let header = SegmentHeader::decode(&file.read_at(0, block).await?);
-        // An unreadable header belongs to no life: its records cannot match a new uuid either.
+        let header = match file.read_at(0, block).await {
+            Err(error) if error.is_unreadable() => {
+                warn!(%error, "a spare journal segment cannot be read and is removed");
+                return Ok(None);
+            }
+            read => SegmentHeader::decode(&read?),
+        };
+        // An invalid header belongs to no life: its records cannot match a new uuid either.
         let generation = header.map_or(0, |header| header.generation);
         Ok(Some(Spare { path: path.to_owned(), bytes, generation }))
     }
@@ -283,9 +291,12 @@ impl Spares {
     }
 
     async fn run(&self, errand: Errand) {
-        if let Errand::Recycle(path) = errand
-            && let Err(error) = self.recycle(&path).await
-        {
+        let done = match errand {
+            Errand::Recycle(path) => self.recycle(&path).await,
+            Errand::Discard(path) => self.remove(&path).await,
+            Errand::Taken => Ok(()),
+        };
+        if let Err(error) = done {
             warn!(%error, "released journal segment is not recycled; the next start removes it");
             sleep(&*self.host.clock, RETRY_MIN).await;
         }

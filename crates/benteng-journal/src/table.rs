@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{Disk, File, Open, Source};
 use tokio::sync::mpsc::UnboundedSender;
 use uuid::Uuid;
@@ -37,6 +38,8 @@ struct State {
     reader: Option<Arc<Reader>>,
     extent: Closed,
     sealed: bool,
+    /// Whether this process has met damage in it.
+    damaged: bool,
     /// Set once the segment is released: whom to tell when nobody reads it any more.
     released: Option<UnboundedSender<Errand>>,
 }
@@ -63,8 +66,9 @@ impl Drop for Segment {
     fn drop(&mut self) {
         let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         if let Some(tell) = state.released.take() {
+            let errand = if state.damaged { Errand::Discard } else { Errand::Recycle };
             // The keeper may be gone: then the next boot tidies up.
-            let _ = tell.send(Errand::Recycle(std::mem::take(&mut self.path)));
+            let _ = tell.send(errand(std::mem::take(&mut self.path)));
         }
     }
 }
@@ -103,7 +107,7 @@ impl Table {
         let segment = Arc::new(Segment {
             number: extent.number,
             path: self.path(extent.number),
-            state: Mutex::new(State { reader, extent, sealed, released: None }),
+            state: Mutex::new(State { reader, extent, sealed, damaged: false, released: None }),
         });
         self.inner().segments.insert(extent.number, segment.clone());
         segment
@@ -131,6 +135,15 @@ impl Table {
         let segment = self.inner().segments.remove(&number);
         if let Some(segment) = segment {
             segment.state().released = Some(keeper.clone());
+        }
+    }
+
+    /// If `error` tells of damage, the file of that segment is not used again.
+    pub(crate) fn note(&self, error: &Error) {
+        if let Error::Damaged { segment, .. } = error
+            && let Some(segment) = self.get(*segment)
+        {
+            segment.state().damaged = !planted(Bug::DamageRecycled);
         }
     }
 

@@ -19,6 +19,7 @@ pub(super) const ALL: &[Scenario] = &[
         everywhere(stage, Decay::Unreadable)
     })
     .with(scrubbing),
+    Scenario::new("i4_a_bad_sector_does_not_come_back", &[Bug::DamageRecycled], not_again).with(scrubbing),
     Scenario::new("i4_the_page_cache_mends_the_only_copy", &[Bug::ScrubCached], the_only_copy).with(alone),
 ];
 
@@ -55,6 +56,15 @@ fn chunk_is_mended(stage: &mut Stage, node: u64, how: Decay) -> Played {
     })
 }
 
+/// A byte of the log decays, `at` where its segment ends; the scrub finds it, and that segment goes.
+fn log_is_mended(stage: &mut Stage, node: u64, how: Decay, at: fn(u64) -> u64) -> Played {
+    let (log, end) = segment(stage, node, "/data/raft")?;
+    found(stage, node, (log, at(end)), how, "log_damage_found")?;
+    stage.until("the damaged part of the log is purged", 30, |stage| {
+        stage.node(node).is_ok_and(|node| node.group().status().log_damaged == 0)
+    })
+}
+
 /// The page cache is lost: the node starts, and its own copy is good.
 fn outlives_its_cache(stage: &mut Stage, node: u64) -> Played {
     stage.ms(500)?;
@@ -84,12 +94,35 @@ fn everywhere(stage: &mut Stage, how: Decay) -> Played {
     for file in ["store", "watermark"] {
         found(stage, one, (Path::new("/data/chunks").join(file), 12), how, "chunk_store_mended_beside")?;
     }
-    let (log, _) = segment(stage, one, "/data/raft")?;
-    found(stage, one, (log, 10), how, "log_damage_found")?;
-    stage.until("the damaged part of the log is purged", 30, |stage| {
-        stage.node(one).is_ok_and(|node| node.group().status().log_damaged == 0)
-    })?;
+    log_is_mended(stage, one, how, |_| 10)?;
     outlives_its_cache(stage, one)?;
+    stage.converges()
+}
+
+/// A start reads the newest segment to the end of its file, and the header of each spare.
+fn not_again(stage: &mut Stage) -> Played {
+    stage.put(1, "rusak", 700, 200_000)?;
+    (0..8).try_for_each(|n| stage.put(1, "kecil", n, 2_000))?;
+    stage.converges()?;
+    let (_, one, _) = stage.followers()?;
+    // Far behind what the next life of that file would write over.
+    log_is_mended(stage, one, Decay::Unreadable, |end| end - 1_000)?;
+    stage.pass(Duration::from_secs(5))?;
+    // The log begins another segment, in the file that came back last.
+    stage.put(1, "kecil", 8, 100)?;
+    log_is_mended(stage, one, Decay::Beneath, |_| 10)?;
+    outlives_its_cache(stage, one)?;
+
+    stage.pass(Duration::from_secs(5))?;
+    stage.kill(one);
+    let disk = &stage.machine(one)?.disk;
+    let mut spares = disk.sizes();
+    spares.retain(|(path, _)| path.extension().is_some_and(|end| end == "spare"));
+    if spares.is_empty() || !spares.iter().all(|(path, _)| disk.decay(path, 10, Decay::Unreadable)) {
+        broken!("there are no spares to decay");
+    }
+    stage.boot(one)?;
+    stage.until("it serves without its spares", 30, |stage| stage.site.node(one).is_some())?;
     stage.converges()
 }
 
