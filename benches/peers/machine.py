@@ -3,9 +3,12 @@
 import mmap
 import os
 import shutil
+import subprocess
+import sys
 import time
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 MIB = 1 << 20
@@ -32,6 +35,16 @@ def bare_disk(folder: Path, seconds: int) -> float:
     took = time.monotonic() - began
     shutil.rmtree(folder)
     return written / COPIES / MIB / took
+
+
+@contextmanager
+def busy_processors() -> Iterator[None]:
+    """Keeps all processors at work that yields to any other. A virtual disk is slower then, if its host serves it with the same ones."""
+    spin = "import os; os.sched_setscheduler(0, os.SCHED_IDLE, os.sched_param(0))\nwhile True: pass"
+    with ExitStack() as stack:
+        for _ in os.sched_getaffinity(0):
+            stack.callback(stack.enter_context(subprocess.Popen([sys.executable, "-c", spin])).kill)
+        yield
 
 
 def forget(folder: Path) -> None:
