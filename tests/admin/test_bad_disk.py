@@ -1,17 +1,20 @@
 """A disk that turns read-only under a running node, as ext4 does when it meets an error (J6); one that loses its power (I1);
-one on which bits flip while the page cache shows the right ones (I4)."""
+one on which bits flip while the page cache shows the right ones, and one with sectors that cannot be read (I4)."""
 
 import fcntl
 import hashlib
 import os
 import struct
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from processes import Site, until
+from worn import BLOCK
 
 SIZE = 1400 << 20
 # linux/ext4.h
@@ -20,26 +23,47 @@ EXT4_IOC_SHUTDOWN, NOLOGFLUSH = 0x8004587D, 2
 FIBMAP = 1
 
 
+def run(*words, check=True):
+    return subprocess.run([str(word) for word in words], check=check, capture_output=True, text=True)
+
+
 @pytest.fixture
-def disk(tmp_path):
-    """An ext4 file system of its own on a loop device: (where it is mounted, how to break it, how to mend it)."""
-    image, place = tmp_path / "image", tmp_path / "disk"
-    place.mkdir()
-    with open(image, "wb") as file:
-        file.truncate(SIZE)
-
-    def run(*words, check=True):
-        return subprocess.run([str(word) for word in words], check=check, capture_output=True, text=True)
-
+def image(tmp_path):
+    """A file that holds an empty ext4 file system."""
+    image = tmp_path / "image"
     try:
-        run("mkfs.ext4", "-q", "-F", image)
-        run("mount", "-o", "loop,errors=remount-ro", image, place)
+        run("mkfs.ext4", "-q", "-F", "-b", BLOCK, image, SIZE // BLOCK)
+    except OSError as error:
+        pytest.skip(f"file systems cannot be made here: {error}")
+    return image
+
+
+@contextmanager
+def mounted(device, place):
+    place.mkdir()
+    try:
+        run("mount", "-o", "loop,errors=remount-ro", device, place)
     except (OSError, subprocess.CalledProcessError) as error:
         pytest.skip(f"file systems cannot be mounted here: {getattr(error, 'stderr', '') or error}")
+    try:
+        yield place
+    finally:
+        run("umount", "-l", place, check=False)
+
+
+@pytest.fixture
+def place(image, tmp_path):
+    """Where the image is mounted, through a loop device."""
+    with mounted(image, tmp_path / "disk") as place:
+        yield place
+
+
+@pytest.fixture
+def disk(image, place):
+    """A file system of its own: (where it is mounted, how to break it, how to mend it)."""
     loop = run("losetup", "-j", image).stdout.split(":")[0]
     trigger = Path("/sys/fs/ext4") / Path(loop).name / "trigger_fs_error"
     if not os.access(trigger, os.W_OK):
-        run("umount", "-l", place)
         pytest.skip(f"{trigger} cannot be written: no file system can be made to fail here")
 
     def turn_read_only():
@@ -51,8 +75,7 @@ def disk(tmp_path):
         assert run("e2fsck", "-p", "-f", image, check=False).returncode in (0, 1)
         run("mount", "-o", "loop,errors=remount-ro", image, place)
 
-    yield place, turn_read_only, mend
-    run("umount", "-l", place, check=False)
+    return place, turn_read_only, mend
 
 
 def test_j6_a_disk_that_turns_read_only_ends_its_node_and_nothing_else(binary, tmp_path, disk):
@@ -137,23 +160,65 @@ def test_i1_what_was_acknowledged_outlives_the_page_cache(binary, tmp_path, disk
                 assert hashlib.sha256(client.get_object(Bucket="arsip", Key=key)["Body"].read()).digest() == digest, key
 
 
-def rot_beneath(image, path, at):
-    """Flips a bit of a file on its device. The page cache has the file, and goes on showing it as it was."""
-    with open(path, "rb") as file, open(image, "r+b") as device:
-        os.fsync(file.fileno())
-        before = file.read(at + 1)
-        size = os.fstatvfs(file.fileno()).f_bsize
-        (block,) = struct.unpack("I", fcntl.ioctl(file, FIBMAP, struct.pack("I", at // size)))
-        assert os.pread(device.fileno(), 1, block * size + at % size) == before[at:]
-        os.pwrite(device.fileno(), bytes([before[at] ^ 1]), block * size + at % size)
-        assert os.pread(file.fileno(), at + 1, 0) == before
+def block_of(file, at):
+    """The number of the block of the device that holds a byte of a file."""
+    os.fsync(file.fileno())
+    (block,) = struct.unpack("I", fcntl.ioctl(file, FIBMAP, struct.pack("I", at // BLOCK)))
+    assert block, "a hole"
+    return block
+
+
+def reads(path):
+    """Whether the device gives all of a file."""
+    return run("dd", f"if={path}", "iflag=direct", "bs=1M", "of=/dev/null", check=False).returncode == 0
+
+
+@pytest.fixture
+def rotting(image, place):
+    """(Where a disk is mounted, how to flip a bit of a file on it.) The page cache goes on showing the file as it was."""
+
+    def spoil(path, at):
+        with open(path, "rb") as file, open(image, "r+b") as device:
+            there = block_of(file, at) * BLOCK + at % BLOCK
+            before = file.read(at + 1)
+            assert os.pread(device.fileno(), 1, there) == before[at:]
+            os.pwrite(device.fileno(), bytes([before[at] ^ 1]), there)
+            assert os.pread(file.fileno(), at + 1, 0) == before
+
+    return place, spoil
+
+
+@pytest.fixture
+def worn(image, tmp_path):
+    """(Where a disk is mounted, how to make a sector of a file on it unreadable.)"""
+    if not os.access("/dev/fuse", os.W_OK) or os.geteuid() != 0:
+        pytest.skip("a device whose reads fail takes /dev/fuse and root")
+    device, bad = tmp_path / "device", tmp_path / "bad"
+    device.touch()
+    bad.mkdir()
+
+    def spoil(path, at):
+        with open(path, "rb") as file:
+            (bad / str(block_of(file, at))).touch()
+        assert not reads(path)
+
+    with subprocess.Popen([sys.executable, Path(__file__).with_name("worn.py"), image, bad, device]) as server:
+        try:
+            until("the device", lambda: device.stat().st_size)
+            with mounted(device, tmp_path / "disk") as place:
+                yield place, spoil
+        finally:
+            run("umount", "-l", device, check=False)
+            server.kill()
 
 
 @pytest.mark.parametrize("direct_io", ["true", "false"])
-def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, disk, direct_io):
+@pytest.mark.parametrize("ailment", ["rotting", "worn"])
+def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, request, ailment, direct_io):
+    place, spoil = request.getfixturevalue(ailment)
     with Site(binary, tmp_path) as site:
         client = site.found().s3()
-        site.grown("second", "third", dirs={"third": disk[0] / "data"}, env={"BENTENG_NODE__DIRECT_IO": direct_io})
+        site.grown("second", "third", dirs={"third": place / "data"}, env={"BENTENG_NODE__DIRECT_IO": direct_io})
         third, number = site.nodes["third"], site.node("third")["id"]
         client.create_bucket(Bucket="arsip")
         body = os.urandom(200_000)
@@ -161,7 +226,10 @@ def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, dis
         site.whole(3)
 
         def rot(pattern, at):
-            rot_beneath(tmp_path / "image", min(third.data_dir.glob(pattern)), at)
+            spoil(min(third.data_dir.glob(pattern)), at)
+
+        def journals():
+            return [*third.data_dir.glob("chunks/*"), *third.data_dir.glob("raft/*")]
 
         def scrubbed():
             return next(line["scrub"] for line in site.json("scrub", "status")["nodes"] if line["node"] == number)
@@ -171,6 +239,8 @@ def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, dis
         site.run("scrub", "run", "--node", "third", "--wait")
         assert (scrubbed()["damaged_found"], scrubbed()["log_damaged_found"]) == (1, 1)
         until("the repair", lambda: (scrubbed()["repaired"], scrubbed()["log_damaged"]) == (1, 0))
+        # No spares are made of them: a start reads the newest segment to its end.
+        until("journals whose files can all be read", lambda: all(map(reads, journals())), 60)
 
         # What the log no longer holds stands in a table of the ordered store.
         for rebuilt, (pattern, at) in enumerate([("kv/MANIFEST-*", 20), ("kv/*.sst", 20)], 1):
