@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBPinnableSlice, DBRawIterator, Env, FlushOptions,
-    Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, DBPinnableSlice, DBRawIterator, FlushOptions, Options,
+    ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
 use super::pool::{Pace, Pool};
@@ -79,8 +79,7 @@ impl RocksKv {
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Arc<RocksKv>> {
         let object: Arc<str> = path.display().to_string().into();
         let condemned = verify::bury(path).map_err(|e| Error::new("remove damaged store", &object, e))?;
-        let db = database_options(options).and_then(|options| DB::open(&options, path));
-        let db = db.map_err(|e| error("open store", &object, e))?;
+        let db = DB::open(&database_options(options), path).map_err(|e| error("open store", &object, e))?;
         Ok(Arc::new(RocksKv {
             writer: Pool::start("benteng-kv-write", 1, QUEUED_WRITES),
             flusher: Pool::start("benteng-kv-flush", 1, QUEUED_FLUSHES),
@@ -93,7 +92,7 @@ impl RocksKv {
     }
 }
 
-fn database_options(memory: &RocksOptions) -> std::result::Result<Options, rocksdb::Error> {
+fn database_options(memory: &RocksOptions) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
     table.set_block_size(16 << 10);
@@ -120,10 +119,8 @@ fn database_options(memory: &RocksOptions) -> std::result::Result<Options, rocks
     // Spreads write-back, so that a flush does not meet the journal's fsyncs as one burst.
     options.set_bytes_per_sync(512 << 10);
     options.set_max_background_jobs(2);
-    // Merging tables has time until the next few are written: it takes what requests leave of the processors.
-    let mut env = Env::new()?;
-    env.lower_thread_pool_cpu_priority();
-    options.set_env(&env);
+    // Merges are paced by bytes, not by a low priority: once tables pile up, flushes and writers wait for them, and on a
+    // busy machine a thread of low priority hardly runs.
     options.set_auto_tuned_ratelimiter(MERGED_PER_SECOND, SHARED_EVERY, 10);
     let turn = usize::try_from(memory.turn % 3).unwrap_or(0);
     options.set_level_zero_file_num_compaction_trigger(TABLES_MERGED[turn]);
@@ -131,7 +128,7 @@ fn database_options(memory: &RocksOptions) -> std::result::Result<Options, rocks
     // RocksDB's own text log.
     options.set_max_log_file_size(4 << 20);
     options.set_keep_log_file_num(4);
-    Ok(options)
+    options
 }
 
 /// RocksDB's error as one of the machine: the kinds that callers tell apart.

@@ -333,3 +333,27 @@ fn kinds_of_errors_that_callers_tell_apart() {
         assert_eq!(kind_of(&kind, text), want, "{text}");
     }
 }
+
+/// Name and niceness of a thread, from its folder in /proc (proc_pid_stat(5)); `None` if it has ended.
+fn niceness(thread: &Path) -> Option<(String, i32)> {
+    let stat = fs::read_to_string(thread.join("stat")).ok()?;
+    let (name, fields) = stat.split_once('(')?.1.rsplit_once(") ")?;
+    Some((name.to_owned(), fields.split(' ').nth(16)?.parse().ok()?))
+}
+
+/// Found by `tools/nemesis kills --seed 20261226` beside a build: a start waited 76 s for a merge of 0.6 s.
+#[tokio::test]
+async fn merges_run_at_the_priority_of_those_who_wait_for_them() {
+    let dir = temp();
+    let store = RocksKv::open(&dir.path().join("store"), &small()).expect("opens");
+    // More than RocksDB lets pile up: the last flush returns only after a merge.
+    for table in 0..24 {
+        store.write(put("key", vec![table])).await.expect("writes");
+        store.flush().await.expect("flushes");
+    }
+    let (_, ours) = niceness(Path::new("/proc/thread-self")).expect("this thread runs");
+    let threads = fs::read_dir("/proc/self/task").expect("lists").flatten();
+    let mut merging: Vec<_> = threads.filter_map(|thread| niceness(&thread.path())).collect();
+    merging.retain(|(name, _)| name.starts_with("rocksdb:low"));
+    assert!(!merging.is_empty() && merging.iter().all(|(_, nice)| *nice == ours), "{merging:?}, not {ours}");
+}
