@@ -13,6 +13,17 @@ use crate::{Fut, Result};
 /// What a visitor of [`KvView::scan`] answers: go on, or stop.
 pub type Visit = ControlFlow<()>;
 
+/// What a visitor of [`KvView::skip_scan`] answers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// On to the next pair.
+    Next,
+    /// On to the first pair at or behind this key; to the next one if the key is not ahead.
+    Seek(Vec<u8>),
+    /// No more.
+    Stop,
+}
+
 /// One change of a [`Batch`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Op {
@@ -63,6 +74,23 @@ pub trait KvView: Send + Sync {
     /// Visits the pairs in `from..to` in ascending order until the visitor breaks.
     /// An empty `to` means: to the end. On the live store the visited state is one snapshot.
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()>;
+
+    /// As [`KvView::scan`], but the visitor may leave out what lies before a later key. Cheaper than a scan from each
+    /// such key where a scan has to open every table first. On the live store a seek may reach a later state.
+    fn skip_scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Step) -> Result<()> {
+        let mut next = Some(from.to_vec());
+        while let Some(from) = next.take() {
+            self.scan(&from, to, &mut |key, value| match visit(key, value) {
+                Step::Seek(ahead) if ahead.as_slice() > key => {
+                    next = Some(ahead);
+                    Visit::Break(())
+                }
+                Step::Next | Step::Seek(_) => Visit::Continue(()),
+                Step::Stop => Visit::Break(()),
+            })?;
+        }
+        Ok(())
+    }
 
     /// As [`KvView::scan`], in descending order, from the last key below `to` down to `from`.
     fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()>;

@@ -34,7 +34,7 @@ pub use buffer::Buffer;
 pub use disk::{Disk, File, Open, Source, Space, WriteSyncError};
 pub use error::{Error, Result};
 pub use fate::Fate;
-pub use kv::{Batch, Kv, KvView, Op, Verified, Visit, prefix_end};
+pub use kv::{Batch, Kv, KvView, Op, Step, Verified, Visit, prefix_end};
 pub use net::{Listener, Net, Stream};
 pub use probe::{probe, witness, witnessed};
 pub use random::{Neighbours, Random, random_array, random_u64};

@@ -1,6 +1,6 @@
 //! Read-only questions to a view of the state. Each costs what its answer holds, not what the table holds.
 
-use benteng_host::{KvView, Visit, prefix_end};
+use benteng_host::{KvView, Step, Visit, prefix_end};
 use bytes::Bytes;
 
 use crate::codec::{self, Versioned};
@@ -196,61 +196,46 @@ pub fn list_objects(
     limit: usize,
 ) -> Result<(Vec<Listed<ObjectRow>>, bool)> {
     let whole = key::object(bucket, prefix.as_bytes());
-    let end = prefix_end(&whole);
-    let row_key = |key: &[u8]| key::object(bucket, key).to_vec();
-    let mut from = match after {
+    let row_key = |key: &str| key::object(bucket, key.as_bytes());
+    let behind = |common: &str| prefix_end(&row_key(common));
+    let from = match after {
         After::Start => whole.to_vec(),
-        After::Key(key) => [row_key(key.as_bytes()), vec![0]].concat(),
-        After::Line(line) if is_common(line, prefix, delimiter) => prefix_end(&row_key(line.as_bytes())),
-        After::Line(line) => [row_key(line.as_bytes()), vec![0]].concat(),
+        After::Line(line) if common_prefix(line, prefix, delimiter) == Some(line) => behind(line),
+        After::Key(key) | After::Line(key) => [&row_key(key)[..], &[0]].concat(),
     }
     .max(whole.to_vec());
     let mut lines: Vec<Listed<ObjectRow>> = Vec::new();
-    loop {
-        // One seek: rows until a group begins, a page is full (one line more tells whether more follow), or the end.
-        let mut group: Option<String> = None;
-        let mut failed: Option<Error> = None;
-        if !end.is_empty() && from >= end {
-            break;
-        }
-        view.scan(&from, &end, &mut |row_key, value| {
-            let Ok(key) = std::str::from_utf8(&row_key[key::OBJECT_PREFIX.min(row_key.len())..]) else {
-                failed = Some(Error::Decode { what: ObjectRow::WHAT, why: "its key is not UTF-8".into() });
-                return Visit::Break(());
-            };
-            let rest = key.get(prefix.len()..).unwrap_or_default();
-            if !delimiter.is_empty()
-                && let Some(at) = rest.find(delimiter)
-            {
-                group = Some(key[..prefix.len() + at + delimiter.len()].to_owned());
-                return Visit::Break(());
-            }
-            match codec::decode(value) {
-                Ok(row) => lines.push(Listed::Row(key.to_owned(), row)),
-                Err(e) => failed = Some(e),
-            }
-            if failed.is_some() || lines.len() > limit { Visit::Break(()) } else { Visit::Continue(()) }
-        })?;
-        if let Some(e) = failed {
-            return Err(e);
-        }
-        let Some(group) = group else { break };
-        if lines.len() > limit {
-            break;
-        }
-        from = prefix_end(&row_key(group.as_bytes()));
-        lines.push(Listed::Common(group));
+    let mut take = |found: &[u8], value: &[u8]| -> Result<Step> {
+        let key = std::str::from_utf8(found.get(key::OBJECT_PREFIX..).unwrap_or_default())
+            .map_err(|_| Error::Decode { what: ObjectRow::WHAT, why: "its key is not UTF-8".into() })?;
+        let (line, step) = match common_prefix(key, prefix, delimiter) {
+            Some(common) => (Listed::Common(common.to_owned()), Step::Seek(behind(common))),
+            None => (Listed::Row(key.to_owned(), codec::decode(value)?), Step::Next),
+        };
+        lines.push(line);
+        // One line more than a page tells whether more follow.
+        Ok(if lines.len() > limit { Step::Stop } else { step })
+    };
+    let mut failed: Option<Error> = None;
+    view.skip_scan(&from, &prefix_end(&whole), &mut |key, value| {
+        take(key, value).unwrap_or_else(|e| {
+            failed = Some(e);
+            Step::Stop
+        })
+    })?;
+    if let Some(e) = failed {
+        return Err(e);
     }
     let more = lines.len() > limit;
     lines.truncate(limit);
     Ok((lines, more))
 }
 
-/// Whether a line is a common prefix: the first delimiter behind the prefix ends it. A key may
-/// end in the delimiter without being one (prefix `/`, delimiter `//`, key `//`).
-fn is_common(line: &str, prefix: &str, delimiter: &str) -> bool {
-    let rest = line.strip_prefix(prefix).unwrap_or_default();
-    !delimiter.is_empty() && rest.find(delimiter).is_some_and(|at| at + delimiter.len() == rest.len())
+/// The group that `key` lies in: the first delimiter behind the prefix ends it. A key may end in the
+/// delimiter without being in one (prefix `/`, delimiter `//`, key `//`).
+fn common_prefix<'a>(key: &'a str, prefix: &str, delimiter: &str) -> Option<&'a str> {
+    let rest = key.strip_prefix(prefix).filter(|_| !delimiter.is_empty())?;
+    key.get(..prefix.len() + rest.find(delimiter)? + delimiter.len())
 }
 
 /// Uploads under way in a bucket, by key then id, whose key starts with `prefix`, after `after`.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use benteng_host::{KvView, Visit, prefix_end};
+use benteng_host::{KvView, Step, Visit, prefix_end};
 use benteng_keys::ValueOpener;
 use benteng_meta::key::{self, Table};
 use bytes::Bytes;
@@ -27,6 +27,10 @@ impl Rows {
         [&self.prefix, key].concat()
     }
 
+    fn bounds(&self, from: &[u8], to: &[u8]) -> (Vec<u8>, Vec<u8>) {
+        (self.full(from), if to.is_empty() { prefix_end(&self.prefix) } else { self.full(to) })
+    }
+
     fn open(&self, full: &[u8], sealed: &[u8]) -> benteng_host::Result<Bytes> {
         let damaged = |e| {
             self.damage.meet_row();
@@ -44,8 +48,7 @@ impl Rows {
         back: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> benteng_host::Result<()> {
-        let from = self.full(from);
-        let to = if to.is_empty() { prefix_end(&self.prefix) } else { self.full(to) };
+        let (from, to) = self.bounds(from, to);
         let mut failed = None;
         let each = &mut |full: &[u8], sealed: &[u8]| match self.open(full, sealed) {
             Ok(value) => visit(full.get(self.prefix.len()..).unwrap_or_default(), &value),
@@ -121,6 +124,28 @@ impl KvView for Rows {
             return self.nodes(from, to, visit);
         }
         self.walk(from, to, false, visit)
+    }
+
+    fn skip_scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+    ) -> benteng_host::Result<()> {
+        let (from, to) = self.bounds(from, to);
+        let mut failed = None;
+        let each = &mut |full: &[u8], sealed: &[u8]| match self.open(full, sealed) {
+            Ok(value) => match visit(full.get(self.prefix.len()..).unwrap_or_default(), &value) {
+                Step::Seek(key) => Step::Seek(self.full(&key)),
+                step => step,
+            },
+            Err(e) => {
+                failed = Some(e);
+                Step::Stop
+            }
+        };
+        self.view.skip_scan(&from, &to, each).map_err(|e| self.damage.note(e))?;
+        failed.map_or(Ok(()), Err)
     }
 
     fn scan_back(

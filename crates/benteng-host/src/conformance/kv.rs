@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::Numbers;
-use crate::{Batch, Kv, KvView, Op, Result, Visit};
+use crate::{Batch, Kv, KvView, Op, Result, Step, Visit};
 
 type Model = BTreeMap<Bytes, Bytes>;
 type Pairs = Vec<(Bytes, Bytes)>;
@@ -111,6 +111,32 @@ fn check_range(view: &dyn KvView, model: &Model, from: &[u8], to: &[u8]) {
             assert_eq!(got, want, "scan of {from:?}..{to:?}, back: {back}, first {limit}");
         }
     }
+    check_skips(view, &expected(model, from, to, false, usize::MAX), from, to);
+}
+
+/// Seeks to keys, between keys, backwards, and beyond the range; `all` is what the range holds.
+fn check_skips(view: &dyn KvView, all: &Pairs, from: &[u8], to: &[u8]) {
+    let key = |at: usize| all.get(at).map_or_else(|| vec![255; 9], |(key, _)| key.to_vec());
+    for shift in 0..6 {
+        let (mut at, mut turn, mut stopped) = (0, shift, false);
+        let mut visit = |found: &[u8], value: &[u8]| {
+            assert!(!stopped, "a skip scan of {from:?}..{to:?} goes on after it was stopped");
+            let want = all.get(at).map(|(key, value)| (&key[..], &value[..]));
+            assert_eq!(Some((found, value)), want, "skip scan of {from:?}..{to:?}, turn {turn}");
+            let (step, passed) = match turn {
+                8 if shift == 5 => (Step::Stop, all.len()),
+                _ if turn % 5 == 0 => (Step::Next, 1),
+                _ if turn % 5 == 1 => (Step::Seek(key(at + 3)), 3),
+                _ if turn % 5 == 2 => (Step::Seek([key(at + 1), vec![0]].concat()), 2),
+                _ if turn % 5 == 3 => (Step::Seek(key(at)), 1),
+                _ => (Step::Seek(key(0)), 1),
+            };
+            (at, turn, stopped) = (at + passed, turn + 1, step == Step::Stop);
+            step
+        };
+        view.skip_scan(from, to, &mut visit).expect("a sound store scans");
+        assert!(at >= all.len(), "a skip scan of {from:?}..{to:?} ends before {:?}", all[at].0);
+    }
 }
 
 fn check(view: &dyn KvView, model: &Model) {
@@ -177,9 +203,11 @@ async fn ranges(store: &dyn Kv) {
     let change = batch(&keys.map(|key| put(key, key)));
     write(store, &mut model, change).await;
     let bounds = ["", "a", "a\0", "a\0\0", "aa", "b", "c", "d", "\u{ff}", "\u{fff}"];
+    let snapshot = store.snapshot().expect("a sound store gives a snapshot");
     for from in bounds {
         for to in bounds {
             check_range(store, &model, from.as_bytes(), to.as_bytes());
+            check_range(&*snapshot, &model, from.as_bytes(), to.as_bytes());
         }
     }
     clear(store).await;

@@ -16,7 +16,7 @@ use rocksdb::{
 };
 
 use super::pool::{Pace, Pool};
-use crate::{Batch, Error, Fut, Kv, KvView, Op, Result, Verified, Visit};
+use crate::{Batch, Error, Fut, Kv, KvView, Op, Result, Step, Verified, Visit};
 
 /// Batches that wait for the writer; the next ones wait outside.
 const QUEUED_WRITES: usize = 64;
@@ -199,6 +199,22 @@ fn walk(
         }
     }
     // An iterator ends at an error too.
+    iter.status()
+}
+
+/// One iterator for all seeks: a new one makes one for each table that is not merged yet.
+fn skip(
+    iter: &mut DBRawIterator<'_>,
+    visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
+) -> std::result::Result<(), rocksdb::Error> {
+    iter.seek_to_first();
+    while let Some((key, value)) = iter.item() {
+        match visit(key, value) {
+            Step::Seek(ahead) if ahead.as_slice() > key => iter.seek(ahead),
+            Step::Next | Step::Seek(_) => iter.next(),
+            Step::Stop => return Ok(()),
+        }
+    }
     iter.status()
 }
 
@@ -396,6 +412,14 @@ impl KvView for RocksSnapshot {
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
         self.walk(from, to, Direction::Up, visit)
+    }
+
+    fn skip_scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Step) -> Result<()> {
+        if is_empty_range(from, to) {
+            return Ok(());
+        }
+        let mut iter = self.cell.borrow_dependent().raw_iterator_opt(bounds(from, to));
+        skip(&mut iter, visit).map_err(|e| error("scan snapshot of store", &self.object, e))
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
