@@ -31,6 +31,10 @@ const SMALL_OPS: usize = 256;
 /// reads off the rest.
 const TABLES_MERGED: [i32; 3] = [8, 7, 9];
 
+/// What a skip scan reads behind a block that the cache lacks. Left to itself, RocksDB takes seeks into neighbouring
+/// blocks for a long scan, and asks the kernel to read ahead though the cache has them.
+const READ_AHEAD: usize = 32 << 10;
+
 /// Bytes a second that flushes and merges write together, at most. RocksDB takes a twentieth of it as long as that keeps
 /// up, and more by the second when it does not: a merge in one burst is what requests wait for.
 const MERGED_PER_SECOND: i64 = 384 << 20;
@@ -96,6 +100,8 @@ fn database_options(memory: &RocksOptions) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
     table.set_block_size(16 << 10);
+    // A seek walks from the last whole key on, in every table: half the default way, for a hundredth more bytes.
+    table.set_block_restart_interval(8);
     // A command asks every table for keys that are in none of them: with 10 bits a key, one in five was looked for in vain.
     table.set_bloom_filter(16.0, false);
     table.set_cache_index_and_filter_blocks(true);
@@ -418,7 +424,9 @@ impl KvView for RocksSnapshot {
         if is_empty_range(from, to) {
             return Ok(());
         }
-        let mut iter = self.cell.borrow_dependent().raw_iterator_opt(bounds(from, to));
+        let mut options = bounds(from, to);
+        options.set_readahead_size(READ_AHEAD);
+        let mut iter = self.cell.borrow_dependent().raw_iterator_opt(options);
         skip(&mut iter, visit).map_err(|e| error("scan snapshot of store", &self.object, e))
     }
 
