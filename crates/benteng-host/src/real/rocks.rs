@@ -3,6 +3,7 @@
 //! writers when memtables fill faster than they are flushed: then, and for large ones, a thread
 //! writes, and another one flushes.
 
+mod free; // the room of merged tables, given back at a pace
 mod verify; // every block from the device again; and what becomes of a damaged store
 
 use std::io;
@@ -15,6 +16,7 @@ use rocksdb::{
     ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
+use self::free::Freer;
 use super::pool::{Pace, Pool};
 use crate::{Batch, Error, Fut, Kv, KvView, Op, Result, Step, Verified, Visit};
 
@@ -30,6 +32,9 @@ const SMALL_OPS: usize = 256;
 /// Flushed tables that are merged at once, by the store's turn: each merge writes the next level anew, and filters keep
 /// reads off the rest.
 const TABLES_MERGED: [i32; 3] = [8, 7, 9];
+/// Bytes of a table that a merge writes, and so of what is freed at once: syncs wait while a device discards it. Twice as
+/// many in each deeper level, which is merged more seldom, so that a large store has no more files than can be open.
+const TABLE_BYTES: u64 = 8 << 20;
 
 /// What a skip scan reads behind a block that the cache lacks. Left to itself, RocksDB takes seeks into neighbouring
 /// blocks for a long scan, and asks the kernel to read ahead though the cache has them.
@@ -67,6 +72,7 @@ pub struct RocksKv {
     writer: Pool,
     flusher: Pool,
     verifier: Pool,
+    _freer: Freer,
     db: Arc<DB>,
     object: Arc<str>,
     path: Arc<PathBuf>,
@@ -88,6 +94,7 @@ impl RocksKv {
             writer: Pool::start("benteng-kv-write", 1, QUEUED_WRITES),
             flusher: Pool::start("benteng-kv-flush", 1, QUEUED_FLUSHES),
             verifier: Pool::start("benteng-kv-verify", 1, QUEUED_FLUSHES),
+            _freer: Freer::start(path).map_err(|e| Error::new("open store", &object, e))?,
             db: Arc::new(db),
             object,
             path: Arc::new(path.to_owned()),
@@ -130,6 +137,10 @@ fn database_options(memory: &RocksOptions) -> Options {
     options.set_auto_tuned_ratelimiter(MERGED_PER_SECOND, SHARED_EVERY, 10);
     let turn = usize::try_from(memory.turn % 3).unwrap_or(0);
     options.set_level_zero_file_num_compaction_trigger(TABLES_MERGED[turn]);
+    options.set_target_file_size_base(TABLE_BYTES);
+    options.set_target_file_size_multiplier(2);
+    // Else whoever is the last to read merged tables removes them: a thread that serves requests.
+    options.set_avoid_unnecessary_blocking_io(true);
     options.set_max_open_files(1000);
     // RocksDB's own text log.
     options.set_max_log_file_size(4 << 20);
