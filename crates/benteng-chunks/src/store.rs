@@ -43,7 +43,7 @@ pub struct StoreOptions {
     pub resume_permille: u64,
     /// A segment is worth cleaning from this share of dead bytes on, in percent.
     pub clean_percent: u64,
-    /// If nothing has died in it for so long; before that, only if little is left.
+    /// If nothing has died in it for so long, or little has been left of it for so long.
     pub settles: Duration,
 }
 

@@ -1,5 +1,6 @@
 //! Which segment to clean: the sealed one with the most dead bytes, if they are a quarter of it and nothing has died in
-//! it for a while; else three quarters; any at all when the device is under its reserve. A damaged one before all others.
+//! it for a while, or three quarters have been dead for as long; any at all when the device is under its reserve. A damaged
+//! one before all others.
 //!
 //! What is written together often dies together: copying the living out of a segment that is dying is work for nothing
 //! (M. Rosenblum and J. K. Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992, §3.5).
@@ -16,28 +17,30 @@ use crate::error::Error;
 use crate::index::Entry;
 use crate::store::Store;
 
-/// Share of dead bytes, in percent, from which on a segment is cleaned though it goes on dying: little is left to copy.
+/// Share of dead bytes, in percent, from which on further deaths put a segment's cleaning off no more: little is left to copy.
 const MOSTLY: u64 = 75;
 
-/// Live bytes of a segment as they were seen last, and since when they are so many.
+/// Live bytes of a segment as they were seen last, and since when it waits to be cleaned.
 pub(crate) struct Seen {
     live: u64,
     since: Mono,
 }
 
 impl Store {
-    /// Segments in which nothing has died for [`crate::StoreOptions::settles`].
+    /// Segments that have waited for [`crate::StoreOptions::settles`], and those in which nothing is left to die.
     fn settled(&self, segments: &[SegmentInfo]) -> BTreeSet<SegmentNo> {
         let now = self.clock.now();
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
         let before = std::mem::take(&mut *seen);
         for segment in segments.iter().filter(|segment| segment.sealed) {
             let live = self.index.uses(|uses| uses.bytes(segment.number));
-            let since =
-                before.get(&segment.number).filter(|seen| seen.live == live).map_or(now, |seen| seen.since);
+            let was_mostly_dead =
+                |seen: &Seen| seen.live * 100 <= (segment.end - segment.first) * (100 - MOSTLY);
+            let waits = before.get(&segment.number).filter(|seen| seen.live == live || was_mostly_dead(seen));
+            let since = waits.map_or(now, |seen| seen.since);
             seen.insert(segment.number, Seen { live, since });
         }
-        let quiet = |seen: &Seen| now.since(seen.since) >= self.options.settles;
+        let quiet = |seen: &Seen| seen.live == 0 || now.since(seen.since) >= self.options.settles;
         seen.iter().filter(|(_, seen)| quiet(seen)).map(|(number, _)| *number).collect()
     }
 
@@ -63,8 +66,8 @@ impl Store {
             let live = self.index.uses(|uses| uses.bytes(segment.number)) + tombstones;
             let (used, dead) =
                 (segment.end - segment.first, (segment.end - segment.first).saturating_sub(live));
-            let share = if settled.contains(&segment.number) { self.options.clean_percent } else { MOSTLY };
-            let worth = live == 0 || dead * 100 >= used * share || (pressed && dead > 0);
+            let worth = pressed
+                || (settled.contains(&segment.number) && dead * 100 >= used * self.options.clean_percent);
             // A damaged one goes first, whatever lives in it: a start that replays it would lose some of that.
             let rank = (damaged.contains(&segment.number) && live < free, dead);
             ((worth && dead > 0) || rank.0).then_some((segment, live, rank))

@@ -3,6 +3,8 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use benteng_journal::SegmentNo;
+
 use super::rules::{LEN, assert_dirty, dirty, fill, pause};
 use super::world::Loss;
 use super::{Bench, assert_reads, chunk, id};
@@ -53,13 +55,37 @@ fn a_segment_that_goes_on_dying_is_not_copied() {
         }
         pause(&bench).await;
         assert_eq!(cleaned().await, Some(1));
-        // Of the second half is dead, of the third nearly all: what is left there is not worth the wait.
-        remove(15..28).await;
-        assert_eq!(cleaned().await, Some(3));
-        assert_eq!(cleaned().await, None);
-        for n in (5..15).chain(28..30) {
+        for n in 5..30 {
             assert_reads(&store, n, LEN).await;
         }
+    });
+}
+
+/// Found by `tools/nemesis soak`: all nodes copied the last quarter of a segment seconds before it died.
+#[test]
+fn what_is_mostly_dead_waits_once_and_what_is_all_dead_not_at_all() {
+    let mut bench = Bench::new(15);
+    bench.options.settles = Duration::from_secs(3);
+    bench.boot(async |store| {
+        fill(&store, 0..30).await;
+        let remove = async |ids: Range<u32>| store.remove(ids.map(id).collect()).await.expect("removes");
+        let cleaned = async || store.clean().await.expect("cleans").segment.map(|segment| segment.0);
+        let first = |n: &u32| store.index.live(id(*n)).is_ok_and(|live| live.place.segment.0 == 1);
+        let last = (0..30).rfind(first).expect("the first segment has chunks");
+        remove(0..last - 1).await;
+        assert_eq!(cleaned().await, None, "the rest may die, too");
+        pause(&bench).await;
+        pause(&bench).await;
+        remove(last - 1..last).await;
+        assert_eq!(cleaned().await, None);
+        pause(&bench).await;
+        assert_eq!(cleaned().await, Some(1), "the last death has put nothing off");
+        assert_reads(&store, last, LEN).await;
+        remove(last + 1..2 * last + 2).await;
+        assert_eq!(
+            store.clean().await.map(|done| (done.segment, done.copied_bytes)).ok(),
+            Some((Some(SegmentNo(2)), 0))
+        );
     });
 }
 
