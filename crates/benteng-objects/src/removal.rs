@@ -15,8 +15,6 @@ use crate::{Error, Result};
 /// Dead rows looked at per round, and chunks per removal.
 const PAGE: usize = 200;
 const REMOVE_MAX: usize = 256;
-/// Dead blobs looked at per round.
-const BLOBS_MAX: usize = 10_000;
 
 /// What this node has removed and published.
 #[derive(Default)]
@@ -220,31 +218,43 @@ pub(crate) fn waiting(view: &dyn KvView, of: &mut dyn FnMut(BlobId, PartNumber, 
     failed.map_or(Ok(()), Err)
 }
 
-/// The first blob of `after..=upto` that must stay. Death times grow with the sequence.
+/// The first blob of `after..=upto` that must stay. Death times grow with the sequence, so it is sought in strides that
+/// double: each row holds a small object's body, and requests wait while it is read.
 fn oldest_unripe_blob(
     view: &dyn KvView,
     after: StateSeq,
     upto: StateSeq,
     ripe: &dyn Fn(SiteTime) -> bool,
 ) -> Result<Option<StateSeq>> {
-    let (from, to) =
-        (key::after_seq(key::Table::DeadBlob, after), key::after_seq(key::Table::DeadBlob, upto));
-    let (mut found, mut failed, mut seen) = (None, None, 0);
-    if from >= to {
-        return Ok(None);
-    }
-    view.scan(&from, &to, &mut |row_key, value| {
-        seen += 1;
-        match (key::split_seq(row_key), codec::decode::<DeadBlobRow>(value)) {
-            // Enough for one round: what lies behind waits for the next.
-            (Some((seq, _)), Ok(row)) if !ripe(row.at) || seen > BLOBS_MAX => found = Some(seq),
-            (_, Ok(_)) => {}
-            (_, Err(e)) => failed = Some(e),
+    let (mut passed, mut stride) = (after, 0_u64);
+    loop {
+        match first_dead_blob(view, StateSeq(passed.0.saturating_add(stride)), upto)? {
+            Some((seq, at)) if ripe(at) => (passed, stride) = (seq, stride.saturating_mul(2).max(1)),
+            next if stride == 0 => return Ok(next.map(|(seq, _)| seq)),
+            _ => stride /= 4,
         }
-        if found.is_some() || failed.is_some() { Visit::Break(()) } else { Visit::Continue(()) }
-    })
-    .map_err(benteng_meta::Error::from)?;
-    failed.map_or(Ok(found), |e| Err(e.into()))
+    }
+}
+
+/// Where in the history, and when, the first blob of `after..=upto` died.
+fn first_dead_blob(
+    view: &dyn KvView,
+    after: StateSeq,
+    upto: StateSeq,
+) -> Result<Option<(StateSeq, SiteTime)>> {
+    let table = key::Table::DeadBlob;
+    let mut first = None;
+    if after < upto {
+        view.scan(&key::after_seq(table, after), &key::after_seq(table, upto), &mut |row_key, value| {
+            first = Some((key::split_seq(row_key), codec::decode::<DeadBlobRow>(value)));
+            Visit::Break(())
+        })
+        .map_err(benteng_meta::Error::from)?;
+    }
+    let Some((named, row)) = first else { return Ok(None) };
+    let malformed =
+        || benteng_meta::Error::Decode { what: "dead blob", why: "its key is malformed".to_owned() };
+    Ok(Some((named.ok_or_else(malformed)?.0, row?.at)))
 }
 
 /// Whether anything died within `after..=upto`.
@@ -261,4 +271,58 @@ pub(crate) fn any_dead(view: &dyn KvView, after: StateSeq, upto: StateSeq) -> Re
         }
     }
     Ok(any)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::collections::BTreeMap;
+
+    use benteng_meta::{BlobRow, Body};
+    use bytes::Bytes;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Blobs that died at these places in the history, each at the time of that number.
+    fn died_at(seqs: impl IntoIterator<Item = u64>) -> BTreeMap<Bytes, Bytes> {
+        let blob = BlobRow {
+            bucket: BucketId::default(),
+            key: String::new(),
+            size: 0,
+            dek: Bytes::new(),
+            checksum: None,
+            described: Default::default(),
+            body: Body::Inline(Bytes::new()),
+        };
+        let row = |(id, seq): (u128, u64)| {
+            let row = DeadBlobRow { blob: blob.clone(), at: SiteTime(seq.cast_signed()) };
+            (key::dead_blob(StateSeq(seq), BlobId(uuid::Uuid::from_u128(id))), codec::encode(&row))
+        };
+        (0..).zip(seqs).map(row).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn o4_no_blob_that_must_stay_is_passed(
+            seqs in proptest::collection::vec(0_u64..300, 0..120), after in 0_u64..300, upto in 0_u64..320, ripe in 0_u64..320,
+        ) {
+            let expected = seqs.iter().copied().filter(|seq| *seq > after.max(ripe) && *seq <= upto).min();
+            let is_ripe = |at: SiteTime| at.0 <= ripe.cast_signed();
+            let found = oldest_unripe_blob(&died_at(seqs), StateSeq(after), StateSeq(upto), &is_ripe);
+            prop_assert_eq!(found.ok(), Some(expected.map(StateSeq)));
+        }
+    }
+
+    #[test]
+    fn of_many_that_may_go_few_are_read() {
+        let read = Cell::new(0);
+        let ripe = |at: SiteTime| {
+            read.set(read.get() + 1);
+            at.0 <= 15_000
+        };
+        let found = oldest_unripe_blob(&died_at(1..=20_000), StateSeq(0), StateSeq(u64::MAX), &ripe);
+        assert_eq!(found.ok(), Some(Some(StateSeq(15_001))));
+        assert!(read.get() < 60, "{} rows", read.get());
+    }
 }
