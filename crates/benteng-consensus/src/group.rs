@@ -340,12 +340,6 @@ impl Group {
         self.inner.machine.progress().borrow().seq
     }
 
-    /// Waits until more commands are applied here than `seen`.
-    pub async fn applied_beyond(&self, seen: StateSeq) {
-        // The sender lives in `inner`; it cannot be gone.
-        let _ = self.inner.machine.progress().wait_for(|progress| progress.seq > seen).await;
-    }
-
     /// Site time, as far as this node knows.
     pub fn site_time(&self) -> SiteTime {
         self.inner.clock.now(&*self.inner.host.clock)

@@ -4,7 +4,10 @@
 //! A round needs a majority that has followed nobody else up to a moment after its readers came. A follower that asks
 //! is half of it: it says what its vote is, as its log holds it, when it asks. Its leader holds that against its own
 //! vote, inside Raft, and the two of them are a majority of three (`docs/decisions/0008-a-question-vouches.md`). A
-//! leader that reads asks one other voter for its vote. Where two are not enough, Raft's heartbeat asks all.
+//! leader that reads asks one other voter for its vote. Where two are not enough, it asks all.
+//!
+//! Raft's own ReadIndex is not used: it takes an answer that was long on its way for one to a later message
+//! (`docs/decisions/0023-only-votes-confirm-a-leader.md`).
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -16,8 +19,9 @@ use benteng_host::timeout;
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::NodeId;
 use benteng_rpc::{Lane, Request};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use openraft::async_runtime::WatchReceiver;
-use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{ReadPolicy, ServerState};
 use tokio::sync::{mpsc, oneshot};
 
@@ -101,7 +105,7 @@ pub(crate) async fn run(inner: Weak<Inner>, mut readers: mpsc::Receiver<Reader>)
     }
 }
 
-/// Gathers those whom two votes do not answer, one heartbeat at a time.
+/// Gathers those whom two votes do not answer, one question to all at a time.
 pub(crate) async fn run_leader(inner: Weak<Inner>, mut askers: mpsc::Receiver<Asker>) {
     while let Some(first) = askers.recv().await {
         let waiting = gather(first, &mut askers).await;
@@ -164,42 +168,48 @@ pub(crate) fn own_vote(inner: &Inner) -> Option<WireVote> {
     inner.log.vote().as_ref().map(WireVote::from)
 }
 
+/// The voters beside this node, as it knew them a moment ago.
+fn other_voters(inner: &Inner) -> Vec<NodeId> {
+    let members = inner.raft.metrics().borrow_watched().membership_config.clone();
+    members.voter_ids().filter(|voter| *voter != inner.me).collect()
+}
+
 /// A round of the leader's own readers: one other voter is asked, and all if that was not enough.
 async fn lead(inner: &Inner) -> WireReadIndex {
     let turn = inner.voucher.load(Ordering::Relaxed);
-    let metrics = inner.raft.metrics().borrow_watched().membership_config.clone();
-    let others: Vec<NodeId> = metrics.voter_ids().filter(|voter| *voter != inner.me).collect();
+    let others = other_voters(inner);
     if let Some(other) = others.get(turn % others.len().max(1)) {
         match ask::<WireVote>(inner, *other, methods::VOUCH, None, VOUCH).await {
             Ok(vote) => {
-                if let Some(index) = vouched(inner, *other, vote.into()).await {
+                if let Some(index) = vouched(inner, vec![(*other, vote.into())]).await {
                     return index;
                 }
             }
-            // It is away, or of an older build: the next round asks the next.
+            // It is away: the next round asks the next.
             Err(_) => inner.voucher.store(turn.wrapping_add(1), Ordering::Relaxed),
         }
     }
-    ask_raft(inner).await
+    ask_all(inner).await
 }
 
 /// The leader's answer to the question of `from`, who says that its vote was `vote` when it asked.
 pub(crate) async fn answer(inner: &Inner, from: NodeId, vote: Option<WireVote>) -> WireReadIndex {
-    if let Some(vote) = vote
-        && let Some(index) = vouched(inner, from, vote.into()).await
-    {
-        return index;
+    let votes = vote.into_iter().map(|vote| (from, vote.into())).collect();
+    match vouched(inner, votes).await {
+        Some(index) => index,
+        None => ask_all(inner).await,
     }
-    ask_raft(inner).await
 }
 
-/// The read index, if this node leads and the vote of `by` makes a majority with it.
+/// The read index, if this node leads and `votes` make a majority with it. All were given after the readers came.
 ///
-/// Nobody with a greater vote can have been elected before `vote` was given: a majority would have had to vote for
-/// it, `by` or this node among them. What lesser votes committed lies before the first entry that was committed
-/// under this one; what was committed under this one this node knows.
-async fn vouched(inner: &Inner, by: NodeId, vote: Vote) -> Option<WireReadIndex> {
+/// Nobody with a greater vote can have been elected before that: a majority would have had to vote for it, this node
+/// or one of those that count among them. What lesser votes committed lies in this node's log, before the first entry
+/// under its own; what was committed under its own it knows.
+async fn vouched(inner: &Inner, votes: Vec<(NodeId, Vote)>) -> Option<WireReadIndex> {
     if !inner.clock.is_sampled() {
+        // A leader that has just booted knows no more than the last stamp of an earlier life: whoever
+        // took that for site time would refuse the step to the right one (C4). A moment later it knows.
         return None;
     }
     let me = inner.me;
@@ -209,24 +219,25 @@ async fn vouched(inner: &Inner, by: NodeId, vote: Vote) -> Option<WireReadIndex>
         let configs = state.membership_state.effective().membership().get_joint_config();
         let leads =
             state.server_state == ServerState::Leader && own.committed && own.leader_id.voted_for == me;
-        let follows = vote <= *own || planted(Bug::VouchersVoteIgnored);
-        let enough = are_majority(configs, [me, by]) || planted(Bug::AnybodyVouches);
-        let committed = state.local_committed().filter(|id| *id.leader_id == own.leader_id.term)?;
-        (leads && follows && enough).then_some(committed.index + 1)
+        let following = votes.iter().filter(|(_, vote)| vote <= own || planted(Bug::VouchersVoteIgnored));
+        let behind: BTreeSet<NodeId> = following.map(|(node, _)| *node).chain([me]).collect();
+        let enough = are_majority(configs, &behind) || (behind.len() > 1 && planted(Bug::AnybodyVouches));
+        let committed = state.local_committed().filter(|id| *id.leader_id == own.leader_id.term);
+        let last = committed.or(state.log_ids.last())?;
+        (leads && enough).then_some(last.index + 1)
     });
     let index = timeout(&*inner.host.clock, ASK, asked).await.ok()?.ok()??;
     benteng_host::probe("leadership_vouched_for");
     Some(WireReadIndex::Index { index, now: inner.clock.now(&*inner.host.clock) })
 }
 
-/// Whether the two are a majority of each of these sets of voters.
-fn are_majority(configs: &[BTreeSet<NodeId>], two: [NodeId; 2]) -> bool {
-    let two = BTreeSet::from(two);
-    configs.iter().all(|voters| 2 * voters.intersection(&two).count() > voters.len())
+/// Whether `nodes` are a majority of each of these sets of voters.
+fn are_majority(configs: &[BTreeSet<NodeId>], nodes: &BTreeSet<NodeId>) -> bool {
+    configs.iter().all(|voters| 2 * voters.intersection(nodes).count() > voters.len())
 }
 
-/// Joins the next confirmation of this node's leadership by Raft's heartbeat.
-async fn ask_raft(inner: &Inner) -> WireReadIndex {
+/// Joins the next question to all voters.
+async fn ask_all(inner: &Inner) -> WireReadIndex {
     let (tx, rx) = oneshot::channel();
     if inner.askers.send(Asker(tx)).await.is_err() {
         return WireReadIndex::NoQuorum;
@@ -237,21 +248,50 @@ async fn ask_raft(inner: &Inner) -> WireReadIndex {
 
 /// Confirms with a quorum that this node leads.
 async fn confirm(inner: &Inner) -> WireReadIndex {
-    if !inner.clock.is_sampled() {
-        // A leader that has just booted knows no more than the last stamp of an earlier life: whoever
-        // took that for site time would refuse the step to the right one (C4). A moment later it knows.
-        return WireReadIndex::NoQuorum;
+    if planted(Bug::LeaseRead) || planted(Bug::LateAnswerConfirms) {
+        return confirm_by_raft(inner).await;
     }
+    let (me, patient) = (inner.me, inner.raft.wait(Some(ASK)));
+    let deposed = patient.metrics(move |now| now.current_leader != Some(me), "another node leads");
+    futures::select_biased! {
+        index = count_votes(inner).fuse() => index.unwrap_or_else(|| refusal(inner)),
+        _ = deposed.fuse() => refusal(inner),
+    }
+}
+
+/// Asks all voters for their votes, until those that came are enough.
+async fn count_votes(inner: &Inner) -> Option<WireReadIndex> {
+    let vote_of =
+        |voter| async move { (voter, ask::<WireVote>(inner, voter, methods::VOUCH, None, ASK).await) };
+    let mut answers: FuturesUnordered<_> = other_voters(inner).into_iter().map(vote_of).collect();
+    let mut votes = Vec::new();
+    loop {
+        if let Some(index) = vouched(inner, votes.clone()).await {
+            return Some(index);
+        }
+        let (voter, answer) = answers.next().await?;
+        // Who does not answer does not count.
+        votes.extend(answer.map(|vote| (voter, vote.into())));
+    }
+}
+
+/// Why this node gives no read index.
+fn refusal(inner: &Inner) -> WireReadIndex {
+    match inner.leader() {
+        Some(leader) if leader == inner.me => WireReadIndex::NoQuorum,
+        other => WireReadIndex::NotLeader(other),
+    }
+}
+
+/// Planted bugs only.
+async fn confirm_by_raft(inner: &Inner) -> WireReadIndex {
     let policy = if planted(Bug::LeaseRead) { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
     match timeout(&*inner.host.clock, ASK, inner.raft.get_read_linearizer(policy)).await {
-        Ok(Ok(linearizer)) => WireReadIndex::Index {
+        Ok(Ok(linearizer)) if inner.clock.is_sampled() => WireReadIndex::Index {
             index: linearizer.read_log_id().index() + 1,
             now: inner.clock.now(&*inner.host.clock),
         },
-        Ok(Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(f)))) => {
-            WireReadIndex::NotLeader(f.leader_id)
-        }
-        Ok(Err(_)) | Err(_) => WireReadIndex::NoQuorum,
+        Ok(_) | Err(_) => refusal(inner),
     }
 }
 
@@ -264,7 +304,7 @@ mod tests {
         let voters = |ids: &[u64]| ids.iter().map(|id| NodeId(*id)).collect::<BTreeSet<_>>();
         let check = |configs: &[&[u64]], two: [u64; 2]| {
             let configs: Vec<_> = configs.iter().map(|ids| voters(ids)).collect();
-            are_majority(&configs, two.map(NodeId))
+            are_majority(&configs, &voters(&two))
         };
         assert!(check(&[&[1, 2, 3]], [1, 3]));
         assert!(!check(&[&[1, 2, 3]], [1, 4]), "a learner vouches for nothing");

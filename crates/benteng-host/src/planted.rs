@@ -71,6 +71,8 @@ bugs! {
     VouchersVoteIgnored = "S1",
     /// A leader takes the question of a node without a vote for half a majority.
     AnybodyVouches = "S1",
+    /// A leader is confirmed by answers that were given before the read came, as openraft's own ReadIndex lets it be.
+    LateAnswerConfirms = "S1",
     /// Entries count as appended before they are durable.
     AppendUnsynced = "S1",
     /// A vote is kept in memory only.

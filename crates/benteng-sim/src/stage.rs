@@ -10,7 +10,7 @@ use benteng_host::Host;
 use benteng_meta::ids::NodeId;
 use benteng_meta::{Command, query};
 use benteng_objects::Node;
-use turmoil::Sim;
+use turmoil::{SentRef, Sim};
 
 use crate::door::{Ask, Say};
 use crate::jobs::{Jobs, Ticket};
@@ -368,6 +368,29 @@ impl Stage {
         for other in self.site.members().into_iter().filter(|other| *other != node) {
             self.sim.repair(name(node), name(other));
         }
+    }
+
+    /// How many messages from one node to another the network holds.
+    pub(crate) fn held(&self, from: u64, to: u64) -> usize {
+        let mut count = 0;
+        self.on_the_way(from, to, |_| count += 1);
+        count
+    }
+
+    /// Lets the oldest `count` of them arrive.
+    pub(crate) fn deliver(&self, from: u64, to: u64, mut count: usize) {
+        self.on_the_way(from, to, |message| {
+            if count > 0 {
+                count -= 1;
+                message.deliver();
+            }
+        });
+    }
+
+    fn on_the_way(&self, from: u64, to: u64, visit: impl FnMut(SentRef<'_>)) {
+        let way = (self.sim.lookup(name(from)), self.sim.lookup(name(to)));
+        let takes_it = |message: &SentRef<'_>| (message.pair().0.ip(), message.pair().1.ip()) == way;
+        self.sim.links(|links| links.flatten().filter(takes_it).for_each(visit));
     }
 
     fn standings(&self) -> Option<Vec<Standing>> {

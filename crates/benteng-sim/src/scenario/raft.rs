@@ -33,6 +33,11 @@ pub(super) const ALL: &[Scenario] = &[
         &[Bug::AnybodyVouches],
         an_old_leader_and_a_node_without_a_vote,
     ),
+    Scenario::new(
+        "s1_late_answers_reach_an_old_leader",
+        &[Bug::LateAnswerConfirms],
+        late_answers_reach_an_old_leader,
+    ),
     Scenario::new("s1_a_leader_restarts", &[Bug::LeaderRestored], a_leader_restarts).with(slow_syncs),
     Scenario::new("s2_apply_ahead_of_the_journal", &[Bug::AppliedAheadOfLog], apply_ahead_of_the_journal),
     Scenario::new("s3_a_log_that_is_gone", &[Bug::StartUnchecked], a_log_that_is_gone),
@@ -140,6 +145,54 @@ fn an_old_leader_and_a_node_without_a_vote(stage: &mut Stage) -> Played {
         stage.sim.repair(name(fourth), name(*other));
     }
     stage.converges()
+}
+
+/// Both followers acknowledge an entry, and the network keeps that until they have another leader. The first
+/// acknowledgement then commits the entry; the second says no more than the first.
+fn late_answers_reach_an_old_leader(stage: &mut Stage) -> Played {
+    for round in 0..4 {
+        let (leader, one, other) = stage.followers()?;
+        let (old, new) = (100 + 10 * round, 101 + 10 * round);
+        stage.put(leader, "kunci", old, 500)?;
+        let disks = [stage.machine(one)?.disk.clone(), stage.machine(other)?.disk.clone()];
+        let sync_in = |ms| {
+            let (none, sync) = (Duration::ZERO, Duration::from_millis(ms));
+            disks.iter().for_each(|disk| disk.set_latency(none..=none, sync..=sync));
+        };
+        sync_in(60);
+        let put = Ask::Put { key: "lain".into(), value: old, len: 500, create: false, tag: None, pause: 0 };
+        let _under_way = stage.start(leader, put)?;
+        stage.ms(40)?;
+        [one, other].iter().for_each(|follower| stage.sim.hold(name(leader), name(*follower)));
+        stage.ms(100)?;
+        let late = [one, other].map(|follower| (follower, stage.held(follower, leader)));
+        sync_in(0);
+
+        // It all but stands still: else a read of its own work is under way, and ours would join the next round.
+        stage.machine(leader)?.clock.set_rate(10_000);
+        another_leads(stage, one, leader)?;
+        stage.put(one, "kunci", new, 500)?;
+        stage.reads(one, "kunci", new)?;
+        stage.machine(leader)?.clock.set_rate(1_000_000);
+        let written = stage.node(one)?.group().applied();
+        let group = stage.node(leader)?.group().clone();
+        // One round: a GET through this door makes two.
+        let read = stage.begin(async move { group.read().await.map(|_| group.applied()) })?;
+        stage.ms(200)?;
+        for (follower, messages) in late {
+            stage.deliver(follower, leader, messages);
+            stage.ms(10)?;
+        }
+        stage.ms(100)?;
+        if let Some(Ok(seen)) = read.take()
+            && seen < written
+        {
+            broken!("I2: node {leader} reads the state at {seen:?} after {written:?} was applied");
+        }
+        [one, other].iter().for_each(|follower| stage.sim.release(name(leader), name(*follower)));
+        stage.converges()?;
+    }
+    Ok(())
 }
 
 fn another_leads(stage: &mut Stage, seen_by: u64, old: u64) -> Played {
