@@ -2,7 +2,7 @@
 as they were. The first fifth of the time warms up; then the first third is held against the last.
 
 A virtual machine's host may give the processors to others, or let them run slower, and 70 % of an early peak is then more
-than the site bears late. So a fixed piece of work is timed while the load rests between two rounds, and the load follows:
+than the site bears late. So a fixed piece of work is timed all along, also while the peak is measured, and the load follows:
 always 70 % of what this machine bears now. The peak is measured once more in the end, and what the load was of that is said.
 
 The nodes share the machine and have one worker each, as `benteng dev` starts them (decision 0007).
@@ -11,7 +11,7 @@ Times of answers are judged as they are. What the site itself does more of with 
 operation, in pieces of that work, may grow no more than the times of answers.
 """
 
-import concurrent.futures, os, pathlib, statistics, subprocess, threading, time, zlib
+import pathlib, statistics, subprocess, threading, time, zlib
 
 from .bench import bench, begin, end
 from .cluster import Cluster
@@ -46,7 +46,9 @@ def run(binary, folder, options, draw):
         cluster.wait("the site is whole", 120, cluster.whole)
         bench(cluster, "put", "--size", "4KiB", "--concurrency", "16", "--prefix", "kept/", "--requests", str(KEPT),
               "--seconds", "300", "--keep")
-        rates, speed = bearable(cluster), Speed()
+        speed = Speed()
+        rates = bearable(cluster, speed)
+        speed.is_that_of_the_peak()
         samples, passes = Samples(cluster, over), [0]
         scrubs = threading.Thread(target=scrub, args=(cluster, over, passes), daemon=True)
         scrubs.start()
@@ -61,11 +63,11 @@ def run(binary, folder, options, draw):
             rounds.append((at, lines))
             costs.append((at, used * 1000 / speed.last / operations(lines)))
             print(f"{at / 60:.1f} min: {told(lines)}; {samples.told()}; {speed.told()}, "
-                  f"an operation {costs[-1][1]:.2f} pieces", flush=True)
+                  f"load {share:.0%}, an operation {costs[-1][1]:.2f} pieces", flush=True)
         over.set()
         scrubs.join(120)
         span = time.monotonic() - began
-        later = bearable(cluster)
+        later = bearable(cluster, speed)
         load = statistics.median(shares[-speed.BACK:]) * statistics.mean(rates[name] * SHARE / later[name] for name in LOADS)
         drifts, flat = drift(rounds, span), samples.flat(span)
         drifts.append(("pieces of work an operation", *halves(costs, span)))
@@ -87,12 +89,13 @@ def run(binary, folder, options, draw):
         cluster.stop()
 
 
-def bearable(cluster):
+def bearable(cluster, speed):
     """Operations a second of each load, [`SHARE`] of what the site bears: not of what it takes in before it must merge that."""
     peaks = {name: [] for name in LOADS}
     for number in range(2 * PEAK):
         lines = all_of(cluster, None)
-        print(f"full load: {told(lines)}", flush=True)
+        speed.take()
+        print(f"full load: {told(lines)}; {speed.told()}", flush=True)
         if number >= PEAK:
             # One rate for both halves of a load: the slower one's.
             for name, ops in lines.items():
@@ -124,36 +127,43 @@ def operations(lines):
 
 
 class Speed:
-    """How fast this machine is, by the time that a fixed piece of work takes on all processors at once while no load runs."""
+    """How fast this machine is, by the time that a fixed piece of work takes five times a second. The speed changes within
+    seconds: what is timed between two rounds says little of either."""
 
-    TEXT = b"".join(b"%d %d;" % (n, n * n % 9973) for n in range(8_000))
-    # Pieces for each processor, and how many rounds are looked at together: one alone may meet a merge.
-    PIECES, BACK = 60, 5
+    TEXT = b"".join(b"%d %d;" % (n, n * n % 9973) for n in range(3_000))
+    # Seconds between two pieces, and how many rounds are looked at together.
+    APART, BACK = 0.2, 3
 
     def __init__(self):
-        self.works, self.ticks = [], processors()
+        self.pieces, self.works, self.ticks = [], [], processors()
+        threading.Thread(target=self.watch, daemon=True).start()
+
+    def watch(self):
+        """Notes milliseconds of processor time."""
+        while True:
+            began = time.thread_time()
+            zlib.compress(self.TEXT)
+            self.pieces.append((time.thread_time() - began) * 1000)
+            time.sleep(self.APART)
 
     def take(self):
-        with concurrent.futures.ThreadPoolExecutor(os.cpu_count()) as pool:
-            work = statistics.median(pool.map(self.piece, range(self.PIECES * os.cpu_count())))
+        """Ends a round."""
+        pieces, self.pieces = self.pieces, []
         before, self.ticks = self.ticks, processors()
         # Processor time leaves out what the host gave to others.
         self.taken = (self.ticks[1] - before[1]) / max(1, self.ticks[0] - before[0])
-        self.last = work / (1 - self.taken)
+        self.last = statistics.mean(pieces) / (1 - self.taken)
         self.works.append(self.last)
 
-    def piece(self, _):
-        """Milliseconds of processor time; zlib lets other threads run meanwhile."""
-        began = time.thread_time()
-        zlib.compress(self.TEXT)
-        return (time.thread_time() - began) * 1000
+    def is_that_of_the_peak(self):
+        self.peak = statistics.mean(self.works[-PEAK:])
 
     def share(self):
-        """Of the speed in the first rounds. Not of that at the peak: right after full load pieces take a tenth longer."""
-        return statistics.median(self.works[:self.BACK]) / statistics.median(self.works[-self.BACK:]) if self.works else 1.0
+        """Of the speed at which the peak was measured."""
+        return self.peak / statistics.mean(self.works[-self.BACK:])
 
     def told(self):
-        return f"the host took {self.taken:.0%} of the processors, a piece of work {self.last:.2f} ms, load {self.share():.0%}"
+        return f"the host took {self.taken:.0%} of the processors, a piece of work {self.last:.2f} ms"
 
 
 def processors():
