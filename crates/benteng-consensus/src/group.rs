@@ -23,6 +23,7 @@ use crate::clock::SiteClock;
 use crate::log::{LogCipher, LogOptions, LogStore};
 use crate::machine::Machine;
 use crate::network::Network;
+use crate::notices::Awaited;
 use crate::propose::Waiting;
 use crate::read::{Asker, Reader};
 use crate::rounds::{self, Submission};
@@ -142,6 +143,7 @@ pub(crate) struct Inner {
     pub(crate) clock: Arc<SiteClock>,
     pub(crate) agreed: Agreed,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) awaited: Awaited,
     pub(crate) command_ids: Neighbours,
     pub(crate) proposals: mpsc::Sender<Waiting>,
     pub(crate) rounds: mpsc::Sender<Submission>,
@@ -228,9 +230,15 @@ impl Group {
         let epoch = epoch.max(known);
         log.state_found();
         let machine = Machine::new(host.clone(), state.clone(), Some(log.clone()))?;
-        let sessions = Sessions::new(host.clone());
-        let network =
-            Network { host: host.clone(), rpc: rpc.clone(), group, epoch, sessions: sessions.clone() };
+        let (sessions, awaited) = (Sessions::new(host.clone()), Awaited::default());
+        let network = Network {
+            host: host.clone(),
+            rpc: rpc.clone(),
+            group,
+            epoch,
+            sessions: sessions.clone(),
+            awaited: awaited.clone(),
+        };
         let raft = Raft::new(me, raft_config(group)?, network, log.clone(), machine.clone())
             .await
             .map_err(|e| Error::Stopped(format!("Raft cannot start: {e}")))?;
@@ -251,6 +259,7 @@ impl Group {
             state,
             log,
             sessions,
+            awaited,
             command_ids: Neighbours::default(),
             proposals,
             rounds,

@@ -23,6 +23,7 @@ mod machine; // apply, snapshots
 mod members; // membership changes, never interleaved
 mod methods; // numbers of the RPC methods
 mod network; // openraft's network on our transport
+mod notices; // what is committed goes with the next entries
 mod propose; // commands on their way to the log
 mod read; // ReadIndex rounds
 mod restore; // a lost state comes from a peer before Raft starts (S5)

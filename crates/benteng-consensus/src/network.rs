@@ -23,6 +23,7 @@ use openraft::type_config::alias::SnapshotOf;
 
 use crate::machine::SnapshotData;
 use crate::methods;
+use crate::notices::{Awaited, Thinned};
 use crate::snapshot::Sessions;
 use crate::types::{Address, Types, Vote};
 use crate::wire::*;
@@ -38,6 +39,7 @@ pub(crate) struct Network {
     pub(crate) group: GroupId,
     pub(crate) epoch: u64,
     pub(crate) sessions: Arc<Sessions>,
+    pub(crate) awaited: Awaited,
 }
 
 /// Speaks to one member.
@@ -114,7 +116,7 @@ where
                 None => self.input.as_mut()?.next().await?,
             };
             if request.entries.is_empty() {
-                // Dialling a stream for each heartbeat would cost every ReadIndex round a dial.
+                // Dialling a stream for each heartbeat would cost more than the heartbeat.
                 return Some(self.member.append_one(&request, self.deadline).await);
             }
             match self.open(request).await {
@@ -140,7 +142,8 @@ where
         let opening = self.member.request(methods::APPEND_STREAM, bytes::Bytes::new());
         let (outbound, inbound) = network.rpc.open_stream(self.member.target, opening, self.deadline).await?;
         outbound.send(vec![codec::encode(&WireAppend::from(&first))]).await?;
-        let input = self.input.take();
+        let thinned = |input| Thinned::new(input, network.host.clock.clone(), &network.awaited);
+        let input = self.input.take().map(thinned);
         let pump = async move {
             if let Some(mut input) = input {
                 while let Some(request) = input.next().await {

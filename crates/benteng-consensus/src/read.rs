@@ -195,10 +195,14 @@ async fn lead(inner: &Inner) -> WireReadIndex {
 /// The leader's answer to the question of `from`, who says that its vote was `vote` when it asked.
 pub(crate) async fn answer(inner: &Inner, from: NodeId, vote: Option<WireVote>) -> WireReadIndex {
     let votes = vote.into_iter().map(|vote| (from, vote.into())).collect();
-    match vouched(inner, votes).await {
+    let answer = match vouched(inner, votes).await {
         Some(index) => index,
         None => ask_all(inner).await,
+    };
+    if let WireReadIndex::Index { index, .. } = answer {
+        inner.awaited.raise(index);
     }
+    answer
 }
 
 /// The read index, if this node leads and `votes` make a majority with it. All were given after the readers came.
