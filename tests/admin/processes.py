@@ -103,7 +103,8 @@ class Site:
         done = subprocess.run(
             [self.binary, *words], capture_output=True, text=True, env=env, timeout=timeout, stdin=subprocess.DEVNULL
         )
-        assert done.returncode == code, f"{words}: exit {done.returncode}\n{done.stdout}\n{done.stderr}"
+        codes = code if isinstance(code, tuple) else (code,)
+        assert done.returncode in codes, f"{words}: exit {done.returncode}\n{done.stdout}\n{done.stderr}"
         return done.stdout if "json" in words else done.stdout + done.stderr
 
     def json(self, *words, **options):

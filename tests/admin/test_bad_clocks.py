@@ -45,12 +45,7 @@ def clocks(tmp_path):
 
 def finding(site, check, **options):
     """What `site doctor` says of one thing; it may find others."""
-    for code in (0, 1):
-        try:
-            return next(f for f in site.json("site", "doctor", code=code, **options)["findings"] if f["check"] == check)
-        except AssertionError:
-            continue
-    raise AssertionError("`site doctor` says nothing")
+    return next(f for f in site.json("site", "doctor", code=(0, 1), **options)["findings"] if f["check"] == check)
 
 
 def store(node, key):
