@@ -1,6 +1,8 @@
 """A site at 70 % of what it bears, for long, with scrub, flushes and snapshots going on: memory, files and answers stay
 as they were. The first fifth of the time warms up; then the first third is held against the last.
 
+The peak is that of a site which has worked for a while: it is measured the same way before and after, behind minutes at 70 %.
+
 A virtual machine's host may give the processors to others, or let them run slower, and 70 % of an early peak is then more
 than the site bears late. So a fixed piece of work is timed all along, also while the peak is measured, and the load follows:
 always 70 % of what this machine bears now. The peak is measured once more in the end, and what the load was of that is said.
@@ -47,6 +49,7 @@ def run(binary, folder, options, draw):
         bench(cluster, "put", "--size", "4KiB", "--concurrency", "16", "--prefix", "kept/", "--requests", str(KEPT),
               "--seconds", "300", "--keep")
         speed = Speed()
+        run_in(cluster, speed, options.minutes * 60 / 5)
         rates = bearable(cluster, speed)
         speed.is_that_of_the_peak()
         samples, passes = Samples(cluster, over), [0]
@@ -87,6 +90,15 @@ def run(binary, folder, options, draw):
     finally:
         over.set()
         cluster.stop()
+
+
+def run_in(cluster, speed, seconds):
+    """Makes a new site a used one: its memory has been touched, its segments come back, and it forgets old answers."""
+    rates, began = bearable(cluster, speed), time.monotonic()
+    while time.monotonic() - began < seconds:
+        lines = all_of(cluster, rates)
+        speed.take()
+        print(f"running in: {told(lines)}; {speed.told()}", flush=True)
 
 
 def bearable(cluster, speed):
