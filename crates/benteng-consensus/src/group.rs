@@ -114,6 +114,9 @@ pub struct GroupStatus {
     pub purged: u64,
     /// Voters of the newest membership.
     pub voters: BTreeSet<NodeId>,
+    /// Whether a change of voters stands half way: it takes a majority of the old ones and one of the new ones, and
+    /// [`GroupStatus::voters`] are those of both (Ongaro, "Consensus: Bridging Theory and Practice", §4.3).
+    pub joint: bool,
     /// Members that replicate without a vote.
     pub learners: BTreeSet<NodeId>,
     /// On the leader: entries by which each member is behind.
@@ -433,6 +436,7 @@ impl Group {
             last_log,
             purged: metrics.purged.map_or(0, |id| id.index),
             voters: membership.voter_ids().collect(),
+            joint: crate::members::is_joint(membership),
             learners: membership.learner_ids().collect(),
             lag: lag.map(|(node, matched)| (*node, behind(matched.as_ref().map(|id| id.index)))).collect(),
             stalled: self.inner.log.stalled(),

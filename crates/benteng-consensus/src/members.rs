@@ -7,8 +7,13 @@ use openraft::ChangeMembers;
 use openraft::async_runtime::WatchReceiver;
 
 use crate::group::Inner;
-use crate::types::Address;
+use crate::types::{Address, Membership};
 use crate::{Error, Result};
+
+/// Whether a change of voters stands half way. openraft leaves it so if its leader dies in between.
+pub(crate) fn is_joint(membership: &Membership) -> bool {
+    membership.get_joint_config().len() > 1
+}
 
 impl Inner {
     pub(crate) async fn set_members(
@@ -25,7 +30,7 @@ impl Inner {
         if let Some(lost) = voters.iter().find(|node| !wanted.contains_key(node)) {
             return Err(Error::Stopped(format!("node {lost} should vote, but its address is not known")));
         }
-        let (now_nodes, now_voters) = self.membership();
+        let (now_nodes, _) = self.membership();
         let fresh: BTreeMap<_, _> =
             wanted.iter().filter(|(n, _)| !now_nodes.contains_key(n)).map(|(n, a)| (*n, a.clone())).collect();
         let moved: BTreeMap<_, _> = wanted
@@ -39,7 +44,8 @@ impl Inner {
         if !moved.is_empty() {
             self.change(ChangeMembers::SetNodes(moved), true).await?;
         }
-        if now_voters != voters {
+        let (_, now_voters) = self.membership();
+        if now_voters.as_ref() != Some(&voters) {
             // Whoever loses the vote stays a learner until the next step.
             self.change(ChangeMembers::ReplaceAllVoters(voters), true).await?;
         }
@@ -51,11 +57,12 @@ impl Inner {
         Ok(())
     }
 
-    fn membership(&self) -> (BTreeMap<NodeId, Address>, BTreeSet<NodeId>) {
+    /// All members, and who votes, unless that is half changed.
+    fn membership(&self) -> (BTreeMap<NodeId, Address>, Option<BTreeSet<NodeId>>) {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let membership = metrics.membership_config.membership();
         let nodes = membership.nodes().map(|(id, node)| (*id, node.clone())).collect();
-        (nodes, membership.voter_ids().collect())
+        (nodes, (!is_joint(membership)).then(|| membership.voter_ids().collect()))
     }
 
     async fn change(&self, change: ChangeMembers<NodeId, Address>, retain: bool) -> Result<()> {

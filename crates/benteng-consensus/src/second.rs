@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_meta::ids::NodeId;
 use benteng_meta::{Command, Envelope, codec, query};
 use bytes::Bytes;
@@ -47,10 +48,12 @@ fn is_of_this_node(envelope: &Bytes) -> bool {
 /// majority of the voters is fewer. Errors: what to do.
 async fn durable(inner: &Inner, index: u64) -> Result<(), String> {
     let me = inner.me;
-    // One node, or three voters: a majority is all that was promised.
-    let few = |m: &openraft::RaftMetrics<Types>| {
+    // One node, or three voters: a majority is all that was promised. Voters who came after the entry had no say in it.
+    let few = move |m: &openraft::RaftMetrics<Types>| {
         let membership = m.membership_config.membership();
-        membership.nodes().count() > 1 && membership.voter_ids().count() < 3
+        let came_later = m.membership_config.log_id().is_some_and(|id| id.index > index)
+            && !planted(Bug::VotesCountAsCopies);
+        membership.nodes().count() > 1 && (membership.voter_ids().count() < 3 || came_later)
     };
     let reached = move |m: &openraft::RaftMetrics<Types>| {
         let others = m.replication.iter().flatten().filter(|(node, _)| **node != me);

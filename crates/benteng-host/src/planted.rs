@@ -103,6 +103,12 @@ bugs! {
     VotersFall = "S8",
     /// Whoever joined while a node was away stays a stranger to it.
     StrangersStayStrangers = "S8",
+    /// A change of voters that was cut off half way is taken for done.
+    JointStays = "S8",
+    /// A learner that is down gets the vote of a node that runs.
+    AbsentGetsVote = "S8",
+    /// What one node has committed alone is answered as soon as three are to vote.
+    VotesCountAsCopies = "S8",
     /// A snapshot leaves the state's own sequence behind.
     SequenceNotCarried = "S9",
     // Keys.

@@ -96,7 +96,9 @@ fn members_wanted(of: &Electorate, now: &GroupStatus) -> Members {
 }
 
 async fn keep_members(core: &Core, site: &SiteRow, nodes: &BTreeMap<NodeId, NodeRow>) -> Result<()> {
-    let now = core.group.status();
+    let mut now = core.group.status();
+    // On a quiet site a learner is not far behind even if it has been down for days.
+    now.lag.retain(|node, _| core.copies.up(*node) || planted(Bug::AbsentGetsVote));
     let in_state =
         |state| nodes.iter().filter(move |(_, row)| row.state == state).map(|(node, _)| *node).collect();
     let electorate = Electorate {
@@ -108,7 +110,9 @@ async fn keep_members(core: &Core, site: &SiteRow, nodes: &BTreeMap<NodeId, Node
     let wanted = members_wanted(&electorate, &now);
     let mut addresses: BTreeMap<NodeId, String> =
         nodes.iter().map(|(node, row)| (*node, row.doors.rpc.clone())).collect();
-    if wanted.voters == now.voters && wanted.learners == now.learners {
+    // Half way from one voter to three, all three vote, and the first is still needed for everything.
+    let halfway = now.joint && !planted(Bug::JointStays);
+    if wanted.voters == now.voters && wanted.learners == now.learners && !halfway {
         return Ok(());
     }
     if !wanted.voters.contains(&core.me)

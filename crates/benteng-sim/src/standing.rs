@@ -85,7 +85,7 @@ impl Standing {
         let first = running.first().and_then(brief);
         let together = running.len() == members && running.iter().all(|node| brief(node) == first);
         let lacking = first.is_none_or(|(_, short, leader)| short > 0 || leader.is_none());
-        if !together || lacking {
+        if !together || lacking || running.iter().any(|node| node.group().status().joint) {
             return false;
         }
         let all: Option<Vec<Standing>> = running.iter().map(|node| Standing::of(node)).collect();

@@ -10,11 +10,25 @@ use super::Scenario;
 use super::journal::small_log;
 use crate::door::{Ask, Say};
 use crate::plan::Plan;
+use crate::site::address;
 use crate::stage::{Played, Stage, broken};
 
 pub(super) const ALL: &[Scenario] = &[
     Scenario::new("s8_one_node_grows_to_three", &[], one_node_grows_to_three).with(alone),
     Scenario::new("s8_two_nodes_answer_when_both_have_it", &[], two_nodes_answer_when_both_have_it).with(two),
+    Scenario::new(
+        "s8_the_founder_dies_while_votes_change",
+        &[Bug::JointStays],
+        the_founder_dies_while_votes_change,
+    )
+    .with(two),
+    Scenario::new(
+        "s8_votes_change_while_a_write_waits",
+        &[Bug::VotesCountAsCopies],
+        votes_change_while_a_write_waits,
+    )
+    .with(two),
+    Scenario::new("s8_who_is_down_gets_no_vote", &[Bug::AbsentGetsVote], who_is_down_gets_no_vote),
     Scenario::new(
         "s8_a_newcomer_leads_who_was_away",
         &[Bug::StrangersStayStrangers],
@@ -82,6 +96,58 @@ fn two_nodes_answer_when_both_have_it(stage: &mut Stage) -> Played {
     stage.put(1, "kunci", 703, 500)?;
     stage.reads(2, "kunci", 703)?;
     stage.grow()?;
+    stage.converges()
+}
+
+/// The only voter dies half way to three. Once it is back the change ends, and the site can do without it.
+fn the_founder_dies_while_votes_change(stage: &mut Stage) -> Played {
+    let third = stage.site.join().ok_or("no machine stands by")?;
+    stage.boot(third)?;
+    stage.until("another node hears that votes change", 60, |stage| {
+        stage.site.node(2).is_some_and(|node| node.group().status().joint)
+    })?;
+    stage.restart(1)?;
+    stage.converges()?;
+    stage.kill(1);
+    stage.put(2, "kunci", 700, 20_000)?;
+    stage.boot(1)?;
+    stage.converges()
+}
+
+/// A write waits for the second of two nodes, and meanwhile three are to vote: it is still on one disk only.
+fn votes_change_while_a_write_waits(stage: &mut Stage) -> Played {
+    stage.kill(2);
+    let waits = stage.start(1, put("kunci", 700, 500, 0))?;
+    stage.ms(500)?;
+    let group = stage.node(1)?.group().clone();
+    let _change = stage.begin(async move {
+        let all = [1, 2, 3].map(|node| (NodeId(node), address(node)));
+        group.set_members([1, 2, 3].map(NodeId).into(), [].into(), &all.into()).await
+    })?;
+    stage.until("votes change", 1, |stage| {
+        stage.site.node(1).is_some_and(|node| node.group().status().joint)
+    })?;
+    match stage.finish(&waits, 60)? {
+        Some(Say::Unknown(_) | Say::Failed(_)) | None => Ok(()),
+        other => broken!("S8: a write that only one node has was answered {other:?}"),
+    }
+}
+
+/// A voter is drained while the only learner is down: it keeps its vote, so the site still bears the loss of another.
+fn who_is_down_gets_no_vote(stage: &mut Stage) -> Played {
+    let (leader, drained, other) = stage.followers()?;
+    let learner = stage.grow()?;
+    stage.kill(learner);
+    stage.ms(3000)?;
+    stage.propose(leader, Command::SetNodeState { node: NodeId(drained), state: NodeState::Draining })??;
+    stage.ms(3000)?;
+    stage.kill(other);
+    stage.put(leader, "kunci", 700, 500)?;
+    stage.boot(other)?;
+    stage.boot(learner)?;
+    stage.until("the vote goes to who is back", 120, |stage| {
+        stage.sim.elapsed().as_millis() % 200 == 0 && share(stage, leader, drained) == Some((0, false))
+    })?;
     stage.converges()
 }
 
