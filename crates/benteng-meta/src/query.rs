@@ -81,7 +81,8 @@ pub fn placements_changed(view: &dyn KvView) -> Result<Option<StateSeq>> {
 }
 
 /// The least floor of all living readers and the least removal of all stores that are not removed.
-/// A node that never published holds both at zero; a voided floor holds nothing (O5).
+/// A voided floor holds nothing (O5), nor does a node that never began: its reads will begin when it does. Chunks may have
+/// been sent to it, so it holds removal at zero.
 pub fn floors(view: &dyn KvView) -> Result<(StateSeq, StateSeq)> {
     let (mut floor, mut removed) = (StateSeq(u64::MAX), StateSeq(u64::MAX));
     for (id, node) in nodes(view)? {
@@ -89,8 +90,7 @@ pub fn floors(view: &dyn KvView) -> Result<(StateSeq, StateSeq)> {
             continue;
         }
         let row: Option<FloorRow> = get(view, &key::floor(id))?;
-        let reads = row.filter(|row| !row.void).map(|row| row.floor);
-        floor = floor.min(reads.unwrap_or(if row.is_some() { StateSeq(u64::MAX) } else { StateSeq(0) }));
+        floor = row.filter(|row| !row.void).map_or(floor, |row| floor.min(row.floor));
         removed = removed.min(row.map_or(StateSeq(0), |row| row.removed));
     }
     Ok((floor, removed))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use benteng_host::planted::{Bug, planted};
 
-use super::topology::{node, placement, put_repair};
+use super::topology::{node, placement, repair_only};
 use super::{Now, Step};
 use crate::ids::*;
 use crate::row::*;
@@ -195,13 +195,7 @@ pub(super) fn recover(tx: &mut Tx<'_>, survivor: NodeId, now: Now) -> Step<Answe
     for group in (0..PlacementGroup::COUNT).map(PlacementGroup) {
         let row = PlacementRow { current: vec![survivor], since: now.seq, ..PlacementRow::default() };
         tx.put(key::placement(group), &row);
-    }
-    let prefix = key::table(key::Table::Repair);
-    for (row_key, mut repair) in
-        tx.range::<RepairRow>(&prefix, &benteng_host::prefix_end(&prefix), usize::MAX)?
-    {
-        repair.missing.retain(|node| *node == survivor);
-        put_repair(tx, row_key, &repair)?;
+        repair_only(tx, group, &[survivor])?;
     }
     let site: SiteRow = tx.get(&key::site())?.ok_or(Rejection::Site { formed: false })?;
     let recovery_epoch = site.recovery_epoch + 1;
@@ -250,15 +244,7 @@ fn leave_group(tx: &mut Tx<'_>, group: PlacementGroup, id: NodeId, now: Now) -> 
         row.since = now.seq;
     }
     tx.put(key::placement(group), &row);
-    let prefix = key::repairs(group);
-    for (row_key, mut repair) in
-        tx.range::<RepairRow>(&prefix, &benteng_host::prefix_end(&prefix), usize::MAX)?
-    {
-        if repair.missing.contains(&id) {
-            repair.missing.retain(|node| *node != id);
-            put_repair(tx, row_key, &repair)?;
-        }
-    }
+    repair_only(tx, group, &row.writable())?;
     super::topology::switch_if_ready(tx, group)
 }
 

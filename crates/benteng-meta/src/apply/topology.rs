@@ -77,6 +77,7 @@ pub(super) fn set_targets(
         row.filled.clear();
         row.since = now.seq;
         tx.put(key::placement(*group), &row);
+        repair_only(tx, *group, &row.writable())?;
         // Where the present holders are all that is wanted, in another order or fewer, nobody has
         // anything to fill, and nobody would say so.
         switch_if_ready(tx, *group)?;
@@ -109,22 +110,33 @@ pub(super) fn switch_if_ready(tx: &mut Tx<'_>, group: PlacementGroup) -> Result<
         return Ok(());
     };
     let all_filled = target.iter().all(|node| current.contains(node) || filled.contains(node));
-    let prefix = key::repairs(group);
-    let short = tx.range::<RepairRow>(&prefix, &benteng_host::prefix_end(&prefix), usize::MAX)?;
+    let short = repairs(tx, group)?;
     let lacking = short.iter().any(|(_, row)| row.missing.iter().any(|node| target.contains(node)));
     let (filled, complete) = (planted(Bug::SwitchBeforeFilled), planted(Bug::SwitchWhileLacking));
     if (all_filled || filled) && (!lacking || complete) {
         // States that the move ended rightly, for the simulator (O3).
         witness("group_switched", group.0.into(), || u128::from(!all_filled || lacking));
-        // Copies on nodes that leave the group are nobody's any more.
-        for (row_key, mut repair) in short {
-            repair.missing.retain(|node| target.contains(node));
-            put_repair(tx, row_key, &repair)?;
-        }
+        repair_only(tx, group, &target)?;
         // Readers of older states still look where the group was.
         let since = tx.get::<ClockRow>(&key::clock())?.unwrap_or_default().seq;
         let row = PlacementRow { current: target, target: None, filled: Vec::new(), since };
         tx.put(key::placement(group), &row);
+    }
+    Ok(())
+}
+
+fn repairs(tx: &Tx<'_>, group: PlacementGroup) -> Result<Vec<(Bytes, RepairRow)>> {
+    let prefix = key::repairs(group);
+    tx.range(&prefix, &benteng_host::prefix_end(&prefix), usize::MAX)
+}
+
+/// Leaves in the repair queue of a group what `holders` lack. Other nodes would never fetch it, nor say so.
+pub(super) fn repair_only(tx: &mut Tx<'_>, group: PlacementGroup, holders: &[NodeId]) -> Result<()> {
+    for (row_key, mut repair) in repairs(tx, group)? {
+        if repair.missing.iter().any(|node| !holders.contains(node)) {
+            repair.missing.retain(|node| holders.contains(node));
+            put_repair(tx, row_key, &repair)?;
+        }
     }
     Ok(())
 }
@@ -258,7 +270,7 @@ fn queue_repair(tx: &mut Tx<'_>, chunk: ChunkId, lacking: &[NodeId], now: Now) -
 }
 
 /// Writes a repair row back, or removes it when nothing is missing any more.
-pub(super) fn put_repair(tx: &mut Tx<'_>, row_key: Bytes, row: &RepairRow) -> Result<()> {
+fn put_repair(tx: &mut Tx<'_>, row_key: Bytes, row: &RepairRow) -> Result<()> {
     if row.missing.is_empty() {
         tx.delete(row_key);
         count_short(tx, -1)

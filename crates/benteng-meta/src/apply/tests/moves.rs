@@ -60,3 +60,32 @@ fn o3_a_move_to_the_present_holders_in_another_order_ends_at_once() {
     let row = query::placement(&state, group).expect("readable");
     assert_eq!((row.current, row.target), (target, None));
 }
+
+/// Found by reading: the site said for ever that a chunk lacks a copy.
+#[test]
+fn o3_a_move_that_is_called_off_leaves_nothing_to_repair() {
+    let check = |call_off: fn(PlacementGroup) -> Command| {
+        let mut state = State::site();
+        let body = NewBody::Chunks(part(7, 9000, 0b111));
+        assert!(state.run(put("a", 1, 1, 9000, body, Condition::default())).is_ok());
+        let blob = BlobId(Uuid::from_u128(1));
+        let chunk = ChunkId { blob, part: PartNumber(1), attempt: Attempt(7), sequence: 0 };
+        for n in [4, 5] {
+            let hash = [n; 32];
+            assert!(state.run(Command::CreateJoinToken { hash, valid: 10 * SECOND, replaces: None }).is_ok());
+            let node = NodeRow { name: format!("fresh-{n}"), ..State::node(2) };
+            assert_eq!(state.run(Command::AddNode { node, token: hash }), Ok(Answer::Node(NodeId(n.into()))));
+        }
+        let group = chunk.placement_group();
+        assert!(state.run(Command::SetTargets(vec![(group, [1, 4, 5].map(NodeId).to_vec())])).is_ok());
+        for node in [2, 4].map(NodeId) {
+            assert!(state.run(Command::FoundMissing { node, chunks: vec![chunk] }).is_ok());
+        }
+        assert_eq!(state.run(call_off(group)), Ok(Answer::Done));
+        state.check();
+        let row: Option<RepairRow> = query::get(&state, &key::repair(chunk)).expect("readable");
+        assert_eq!(row.map(|row| row.missing), Some(vec![NodeId(2)]), "a holder's copy is still wanted");
+    };
+    check(|group| Command::SetTargets(vec![(group, [1, 2, 3].map(NodeId).to_vec())]));
+    check(|_| Command::RemoveNode { node: NodeId(5), lost: true, accept_one_voter: false });
+}

@@ -191,3 +191,15 @@ fn the_last_admin_stays() {
     assert_eq!(state.run(remove("b")), Ok(Answer::Done));
     assert_eq!(state.rows(key::Table::AccessKey), 0, "its keys go with a user");
 }
+
+/// Found by reading: a join that failed half way kept every disk from getting room back.
+#[test]
+fn o5_a_node_that_never_began_holds_no_floor() {
+    let mut state = State::site();
+    let began = [1, 2, 3].map(|node| match state.run(Command::StartGateway { node: NodeId(node) }) {
+        Ok(Answer::Gateway(_, began)) => began,
+        other => panic!("{other:?}"),
+    });
+    fourth(&mut state);
+    assert_eq!(query::floors(&state).expect("readable"), (began[0], StateSeq(0)));
+}
