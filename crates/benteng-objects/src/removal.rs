@@ -30,6 +30,7 @@ struct Done {
 }
 
 /// A dead attempt, from its row.
+#[derive(Clone, Copy)]
 struct Dead {
     seq: StateSeq,
     blob: BlobId,
@@ -101,54 +102,50 @@ async fn remove_page(
         Some(seq) => StateSeq(seq.0.saturating_sub(1)),
         None => floor,
     };
-    let dead = dead_parts(view, removed, upto, PAGE)?;
-    let full = dead.len() == PAGE;
-    let mut ids = Vec::new();
-    let mut passed = upto;
-    for row in &dead {
-        if !ripe(row.at) {
-            passed = StateSeq(row.seq.0.saturating_sub(1));
-            break;
-        }
-        if query::names_attempt(view, row.blob, row.part, row.attempt)? {
-            // I8: a dead mark on a live attempt. Nothing is removed any more until a person has looked.
-            probe("dead_mark_on_live_attempt");
-            metrics::counter!("benteng_objects_dead_marks_on_live_attempts_total").increment(1);
-            tracing::error!(blob = %row.blob, part = row.part.0, "I8: a live attempt is marked dead; removal stops here");
-            debug_assert!(
-                false,
-                "C2: attempt {:016x} of blob {} is live and marked dead",
-                row.attempt.0, row.blob
-            );
-            passed = StateSeq(row.seq.0.saturating_sub(1));
-            break;
-        }
-        let Dead { blob, part, attempt, chunks, .. } = *row;
-        ids.extend((0..chunks).map(|sequence| ChunkId { blob, part, attempt, sequence }));
-        if full {
-            // The next page may hold more of this sequence.
-            passed = StateSeq(row.seq.0.saturating_sub(1));
-        }
+    let Due { dead, passed, live } = due(view, removed, upto, &ripe)?;
+    if let Some(Dead { blob, part, attempt, .. }) = live {
+        // I8: a dead mark on a live attempt. Nothing is removed behind it until a person has looked.
+        probe("dead_mark_on_live_attempt");
+        metrics::counter!("benteng_objects_dead_marks_on_live_attempts_total").increment(1);
+        tracing::error!(%blob, part = part.0, "I8: a live attempt is marked dead; removal stops here");
+        debug_assert!(false, "C2: attempt {:016x} of blob {blob} is live and marked dead", attempt.0);
     }
-    if full && passed <= removed {
-        // One command buried more than a page: go on within its sequence, without passing it.
-        return remove_sequence(core, view, &dead).await.map(|seq| (seq, true));
+    let mut ids = Vec::new();
+    for Dead { blob, part, attempt, chunks, .. } in dead.iter().copied() {
+        ids.extend((0..chunks).map(|sequence| ChunkId { blob, part, attempt, sequence }));
+        if ids.len() >= REMOVE_MAX {
+            remove(core, &std::mem::take(&mut ids)).await?;
+        }
     }
     remove(core, &ids).await?;
-    Ok((passed.max(removed), full))
+    Ok((passed.max(removed), dead.len() >= PAGE))
 }
 
-/// A command that buried thousands of parts: all rows of its sequence. Returns the sequence.
-async fn remove_sequence(core: &Core, view: &dyn KvView, first: &[Dead]) -> Result<StateSeq> {
-    let seq = first.first().map_or(StateSeq(0), |row| row.seq);
-    let all = dead_parts(view, StateSeq(seq.0.saturating_sub(1)), seq, usize::MAX)?;
-    for row in all {
-        let Dead { blob, part, attempt, chunks, .. } = row;
-        let ids: Vec<ChunkId> =
-            (0..chunks).map(|sequence| ChunkId { blob, part, attempt, sequence }).collect();
-        remove(core, &ids).await?;
+/// What a round may remove.
+struct Due {
+    /// All attempts that died up to `passed`.
+    dead: Vec<Dead>,
+    passed: StateSeq,
+    /// The attempt at which it stops, if a live row names that.
+    live: Option<Dead>,
+}
+
+/// About a page of what died within `after..=upto`, as far as it is `ripe`. What one command buried goes together, even
+/// thousands of parts: how far a node has come is said in commands.
+fn due(view: &dyn KvView, after: StateSeq, upto: StateSeq, ripe: &dyn Fn(SiteTime) -> bool) -> Result<Due> {
+    let mut due = Due { dead: dead_parts(view, after, upto, PAGE)?, passed: upto, live: None };
+    if let Some(last) = due.dead.get(PAGE - 1).copied().filter(|last| ripe(last.at)) {
+        (due.dead, due.passed) = (dead_parts(view, after, last.seq, usize::MAX)?, last.seq);
     }
-    Ok(seq)
+    for row in &due.dead {
+        let live = query::names_attempt(view, row.blob, row.part, row.attempt)?;
+        if live || !ripe(row.at) {
+            (due.passed, due.live) = (StateSeq(row.seq.0.saturating_sub(1)), live.then_some(*row));
+            break;
+        }
+    }
+    due.dead.retain(|row| row.seq <= due.passed);
+    Ok(due)
 }
 
 async fn remove(core: &Core, ids: &[ChunkId]) -> Result<()> {
@@ -278,7 +275,7 @@ mod tests {
     use std::cell::Cell;
     use std::collections::BTreeMap;
 
-    use benteng_meta::{BlobRow, Body};
+    use benteng_meta::{BlobRow, Body, PartRow};
     use bytes::Bytes;
     use proptest::prelude::*;
 
@@ -311,6 +308,42 @@ mod tests {
             let is_ripe = |at: SiteTime| at.0 <= ripe.cast_signed();
             let found = oldest_unripe_blob(&died_at(seqs), StateSeq(after), StateSeq(upto), &is_ripe);
             prop_assert_eq!(found.ok(), Some(expected.map(StateSeq)));
+        }
+    }
+
+    /// Commands 1, 2, … that buried so many parts each, at the time of their number. A row names the last part of `live`.
+    fn buried(parts: &[u16], live: u64) -> BTreeMap<Bytes, Bytes> {
+        let mut rows = BTreeMap::new();
+        for (seq, parts) in (1_u64..).zip(parts) {
+            let (blob, attempt) = (BlobId(uuid::Uuid::from_u128(seq.into())), Attempt(1));
+            let at = SiteTime(seq.cast_signed());
+            let row = codec::encode(&DeadPartRow { part: None, chunks: 1, at });
+            let name = |part| key::dead_part(StateSeq(seq), blob, PartNumber(part), attempt);
+            rows.extend((1..=*parts).map(|part| (name(part), row.clone())));
+            if seq == live {
+                let row =
+                    PartRow { attempt, salt: [0; 32], size: 1, md5: [0; 16], checksum: None, modified: at };
+                rows.insert(key::part(blob, Some(PartNumber(*parts))), codec::encode(&row));
+            }
+        }
+        rows
+    }
+
+    proptest! {
+        /// Found by reading: once a page was full, its first command went before its time, and even if it was live.
+        #[test]
+        fn i8_rounds_remove_all_that_may_go_and_nothing_else(
+            parts in proptest::collection::vec(1_u16..300, 1..6), ripe in 0_u64..7, live in 1_u64..9,
+        ) {
+            let view = buried(&parts, live);
+            let is_ripe = |at: SiteTime| at.0 <= ripe.cast_signed();
+            let (mut passed, mut removed) = (StateSeq(0), 0);
+            for _ in 0..=parts.len() {
+                let due = due(&view, passed, StateSeq(9), &is_ripe)?;
+                (passed, removed) = (due.passed, removed + due.dead.len());
+            }
+            let may_go = (1_u64..).zip(&parts).take_while(|(seq, _)| *seq <= ripe && *seq != live);
+            prop_assert_eq!(removed, may_go.map(|(_, parts)| usize::from(*parts)).sum::<usize>());
         }
     }
 
