@@ -59,17 +59,20 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
             .peekable();
         while chunks.peek().is_some() {
             let batch: Vec<ChunkId> = chunks.by_ref().take(BATCH).collect();
-            let done = fill_batch(core, batch).await;
-            sum.copied += done.copied;
-            sum.stuck += done.stuck;
+            let (copied, stuck) = fill_batch(core, batch).await;
+            sum.copied += copied;
+            sum.stuck += stuck.len() as u64;
+            if !stuck.is_empty() {
+                // What no peer could give must stand in the repair queue before the switch is possible (O3). Not by way
+                // of the findings: another loop may have taken it from there, and still be on its way.
+                core.group.propose(Command::FoundMissing { node: core.me, chunks: stuck }, None).await?;
+            }
             if sum.stuck > STUCK_MAX && sum.stuck > sum.copied {
                 // The peers are away, most likely: later.
                 tracing::warn!(chunks = sum.stuck, "filling waits: no peer has these chunks now");
                 return Ok(false);
             }
         }
-        // What no peer could give must stand in the repair queue before the switch is possible (O3).
-        crate::findings::report(core).await?;
     }
     let groups: Vec<(PlacementGroup, StateSeq)> = groups.into_iter().collect();
     tracing::info!(groups = groups.len(), chunks = sum.copied, "placement groups are filled");
@@ -106,9 +109,13 @@ struct Sum {
     stuck: u64,
 }
 
-async fn fill_batch(core: &Core, batch: Vec<ChunkId>) -> Sum {
-    let work = futures::stream::iter(batch).map(|chunk| async move {
-        match heal(core, chunk, Suspicion::None).await {
+/// Returns how many chunks were copied, and those that no peer could give, in order.
+async fn fill_batch(core: &Core, batch: Vec<ChunkId>) -> (u64, Vec<ChunkId>) {
+    let work = |chunk| async move { (chunk, heal(core, chunk, Suspicion::None).await) };
+    let mut done = futures::stream::iter(batch).map(work).buffer_unordered(core.limits.repair_parallel);
+    let (mut copied, mut stuck) = (0, Vec::new());
+    while let Some((chunk, healed)) = done.next().await {
+        match healed {
             Ok(Healed::Copied | Healed::Mended) => {
                 core.progress.filled.fetch_add(1, Ordering::Relaxed);
                 core.progress.copied(core.host.clock.now());
@@ -117,22 +124,16 @@ async fn fill_batch(core: &Core, batch: Vec<ChunkId>) -> Sum {
                     .to_fill
                     .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
                 metrics::counter!("benteng_objects_chunks_filled_total").increment(1);
-                Sum { copied: 1, stuck: 0 }
+                copied += 1;
             }
-            Ok(Healed::Good | Healed::Unwanted) => Sum::default(),
-            Ok(Healed::Stuck) => {
-                core.findings.require(core.me, chunk);
-                Sum { copied: 0, stuck: 1 }
-            }
+            Ok(Healed::Good | Healed::Unwanted) => {}
+            Ok(Healed::Stuck) => stuck.push(chunk),
             Err(e) => {
                 tracing::warn!(%chunk, error = %e, "a chunk cannot be filled now");
-                core.findings.require(core.me, chunk);
-                Sum { copied: 0, stuck: 1 }
+                stuck.push(chunk);
             }
         }
-    });
-    let add = |sum: Sum, one: Sum| async move {
-        Sum { copied: sum.copied + one.copied, stuck: sum.stuck + one.stuck }
-    };
-    work.buffer_unordered(core.limits.repair_parallel).fold(Sum::default(), add).await
+    }
+    stuck.sort_unstable();
+    (copied, stuck)
 }
