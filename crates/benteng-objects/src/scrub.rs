@@ -22,7 +22,7 @@ use crate::heal;
 use crate::loops::alive;
 use crate::wire::ScrubReport;
 
-/// Between two slices, unless somebody asked for a pass now.
+/// From the beginning of a slice to that of the next, unless somebody asked for a pass now.
 const PAUSE: Duration = Duration::from_secs(10);
 /// Least bytes of a slice: one chunk.
 const SLICE_MIN: u64 = 5 << 20;
@@ -212,8 +212,9 @@ impl Scrubbing {
 pub(crate) async fn run(core: Arc<Core>) {
     recall(&core);
     alive(&core).await;
+    let mut took = Duration::ZERO;
     loop {
-        let (budget, pause) = pace(&core);
+        let (budget, pause) = pace(&core, took);
         if core.scrubbing.pass().asked {
             sleep(&*core.host.clock, pause).await;
         } else {
@@ -223,6 +224,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 () = sleep(&*core.host.clock, pause) => {}
             }
         }
+        let began = core.host.clock.now();
         if let Err(e) = slice(&core, budget).await {
             tracing::warn!(error = %e, "a slice of the scrub failed; it goes on");
             // The index of the chunks lies in the ordered store: damage there must not hide behind its own errors.
@@ -240,6 +242,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 }
             }
         }
+        took = core.host.clock.now().since(began);
     }
 }
 
@@ -260,16 +263,21 @@ fn recall(core: &Core) {
     }
 }
 
-/// Bytes of the next slice, and how long to wait before it.
-fn pace(core: &Core) -> (u64, Duration) {
+/// Bytes of the next slice, and how long to wait before it, after one that `took` so long.
+fn pace(core: &Core, took: Duration) -> (u64, Duration) {
     let whole = core.copies.disk().fill().bytes.saturating_add(core.group.status().log_bytes);
     if core.scrubbing.pass().asked {
         let budget = SLICE_MIN.min(whole.max(1));
         let micros = budget.saturating_mul(1_000_000) / core.limits.scrub_rate.max(1);
         return (budget, Duration::from_micros(micros));
     }
-    let slices = (core.limits.scrub.as_secs() / PAUSE.as_secs()).max(1);
-    ((whole / slices).max(SLICE_MIN), PAUSE)
+    steady(whole, core.limits.scrub, took)
+}
+
+/// As [`pace`], so that `whole` is read in three quarters of `period`: the rest is for the ordered store, and for being down.
+fn steady(whole: u64, period: Duration, took: Duration) -> (u64, Duration) {
+    let slices = (period.as_secs() / 4 * 3 / PAUSE.as_secs()).max(1);
+    (whole.div_ceil(slices).max(SLICE_MIN), PAUSE.saturating_sub(took).max(REST_MAX))
 }
 
 /// What one step has read.
@@ -399,6 +407,19 @@ mod tests {
         assert_eq!(scrubbing.pass().after, None);
         let kept = codec::encode(&scrubbing.pass());
         assert_eq!(codec::decode::<Pass>(&kept).ok(), Some(scrubbing.pass()), "it outlives the process");
+    }
+
+    /// Found by reading: the time of reading came on top of the period, two days and more for such a disk.
+    #[test]
+    fn i4_a_large_slow_disk_is_read_within_the_period() {
+        let (whole, period, rate) = (20_u64 << 40, Duration::from_hours(14 * 24), 100 << 20);
+        let (mut read, mut passed, mut took) = (0, Duration::ZERO, Duration::ZERO);
+        while read < whole {
+            let (bytes, pause) = steady(whole, period, took);
+            took = Duration::from_millis(bytes * 1000 / rate);
+            (read, passed) = (read + bytes, passed + pause + took);
+        }
+        assert!(period / 2 < passed && passed < period / 5 * 4, "{passed:?}");
     }
 
     #[test]
