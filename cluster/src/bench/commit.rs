@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use benteng_consensus::{Group, GroupOptions};
-use benteng_host::real::{self, RocksKv, RocksOptions};
+use benteng_host::real::{self, ReservedPort, RocksKv, RocksOptions};
 use benteng_host::{Fut, Host, Neighbours, Wall, random_array};
 use benteng_keys::{RootKey, SiteCa, Validity};
 use benteng_meta::ids::*;
@@ -140,8 +140,9 @@ fn measure_in(dir: &Path, args: &CommitArgs) -> Result<Commits> {
     let root = Arc::new(RootKey::generate(&*host.random));
     let site = SiteId::from_random(random_array(&*host.random));
     let (ca, _) = SiteCa::generate(&root, site, host.clock.wall(), &*host.random)?;
+    let ports = (1..=NODES).map(|_| ReservedPort::any()).collect::<Result<Vec<_>, _>>()?;
     let addresses: BTreeMap<NodeId, String> =
-        (1..=NODES).map(|n| Ok((NodeId(n), format!("127.0.0.1:{}", free_port()?)))).collect::<Result<_>>()?;
+        (1..).map(NodeId).zip(ports.iter().map(ReservedPort::address)).collect();
     let members: Vec<Member> =
         addresses.keys().map(|id| start(*id, dir, &root, site, &ca, &addresses)).collect::<Result<_>>()?;
     let measured = form(&members, &addresses).and_then(|bucket| load(&members, bucket, args));
@@ -151,10 +152,6 @@ fn measure_in(dir: &Path, args: &CommitArgs) -> Result<Commits> {
         member.runtime.end()?;
     }
     measured
-}
-
-fn free_port() -> Result<u16> {
-    Ok(std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
 }
 
 fn identity(ca: &SiteCa, me: NodeId, host: &Host) -> Result<TlsIdentity> {

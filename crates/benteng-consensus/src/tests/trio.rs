@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use benteng_host::real::{self, RocksKv, RocksOptions};
+use benteng_host::real::{self, ReservedPort, RocksKv, RocksOptions};
 use benteng_host::{Batch, Fut, Host, Kv};
 use benteng_keys::RootKey;
 use benteng_meta::ids::*;
@@ -53,6 +53,7 @@ pub(super) struct Trio {
     dir: tempfile::TempDir,
     root: Arc<RootKey>,
     addresses: BTreeMap<NodeId, String>,
+    _ports: [ReservedPort; 3],
     nodes: BTreeMap<u64, Running>,
     log_keep: u64,
 }
@@ -68,11 +69,6 @@ pub(super) async fn until<F: Future<Output = bool>>(what: &str, condition: impl 
     panic!("waited in vain until {what}");
 }
 
-fn free_port() -> u16 {
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback has a free port");
-    socket.local_addr().expect("bound").port()
-}
-
 impl Trio {
     pub(super) async fn formed() -> Trio {
         Trio::with_log_keep(20_000).await
@@ -80,10 +76,11 @@ impl Trio {
 
     /// Three nodes, all voters, with the site formed.
     pub(super) async fn with_log_keep(log_keep: u64) -> Trio {
-        let addresses = (1..=3).map(|n| (NodeId(n), format!("127.0.0.1:{}", free_port()))).collect();
+        let ports = [(); 3].map(|()| ReservedPort::any().expect("loopback has a free port"));
+        let addresses = (1..).map(NodeId).zip(ports.iter().map(ReservedPort::address)).collect();
         let root = Arc::new(RootKey::generate(&real::SystemEntropy::new()));
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut trio = Trio { dir, root, addresses, nodes: BTreeMap::new(), log_keep };
+        let mut trio = Trio { dir, root, addresses, _ports: ports, nodes: BTreeMap::new(), log_keep };
         for node in 1..=3 {
             trio.start(node).await;
         }

@@ -1,7 +1,9 @@
 //! TCP with `TCP_NODELAY` (without it small requests wait for delayed acks: a quarter of the throughput).
 
+use std::net::{Ipv4Addr, SocketAddr};
+
 use futures::future::BoxFuture;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::{Error, Fut, Listener, Net, Result, Stream};
 
@@ -45,5 +47,73 @@ impl Listener for Bound {
             stream.set_nodelay(true).map_err(|e| Error::new("accept on", &self.local, e))?;
             Ok((Box::new(stream) as Box<dyn Stream>, peer.to_string()))
         })
+    }
+}
+
+/// A port of 127.0.0.1 that is known before anybody listens on it, and stays while its node is down: for sites in one
+/// process.
+///
+/// A port that was only found free may be given to the next who asks for any. This one stays bound without listening: Linux
+/// then gives it to nobody, and lets [`Tcp`] listen on it by name, since both have `SO_REUSEADDR` (socket(7)).
+#[derive(Debug)]
+pub struct ReservedPort {
+    _socket: TcpSocket,
+    address: SocketAddr,
+}
+
+impl ReservedPort {
+    /// Any free port, until this is dropped.
+    ///
+    /// Errors: no port or no file descriptor is left.
+    pub fn any() -> Result<ReservedPort> {
+        let reserve = || {
+            let socket = TcpSocket::new_v4()?;
+            socket.set_reuseaddr(true)?;
+            socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+            Ok(ReservedPort { address: socket.local_addr()?, _socket: socket })
+        };
+        reserve().map_err(|e| Error::new("reserve a port of", "127.0.0.1", e))
+    }
+
+    /// The port alone.
+    pub fn number(&self) -> u16 {
+        self.address.port()
+    }
+
+    /// `127.0.0.1:port`.
+    pub fn address(&self) -> String {
+        self.address.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+    use std::io::ErrorKind;
+
+    use super::*;
+
+    #[test]
+    fn a_reserved_port_is_given_to_nobody_else() {
+        // Of so many that are freed at once, some ten come twice.
+        let ports: Vec<ReservedPort> = (0..400).map(|_| ReservedPort::any().expect("a port")).collect();
+        let reserved: BTreeSet<String> = ports.iter().map(ReservedPort::address).collect();
+        assert_eq!(reserved.len(), ports.len());
+        for _ in 0..2000 {
+            let other = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+            assert!(!reserved.contains(&other.local_addr().expect("bound").to_string()));
+        }
+    }
+
+    #[tokio::test]
+    async fn a_reserved_port_refuses_connections_unless_its_node_listens() {
+        let port = ReservedPort::any().expect("a port");
+        for _ in 0..2 {
+            let refused = TcpStream::connect(port.address()).await.expect_err("nobody listens");
+            assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+            let mut listener = Tcp.listen(&port.address()).await.expect("its node may listen");
+            let _client = Tcp.connect(&port.address()).await.expect("it is open");
+            listener.accept().await.expect("the client comes");
+        }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use benteng_host::random_array;
-use benteng_host::real::{RocksKv, RocksOptions};
+use benteng_host::real::{ReservedPort, RocksKv, RocksOptions};
 use benteng_keys::RootKey;
 use benteng_meta::ids::*;
 use benteng_meta::{Answer, Command, Doors, NodeRow, NodeState};
@@ -21,7 +21,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) struct Site {
     dir: tempfile::TempDir,
     root: Arc<RootKey>,
-    ports: BTreeMap<NodeId, u16>,
+    ports: BTreeMap<NodeId, ReservedPort>,
     nodes: BTreeMap<NodeId, Running>,
     /// Directory of each node: a replaced node gets another one.
     dirs: BTreeMap<NodeId, String>,
@@ -31,10 +31,6 @@ pub(crate) struct Site {
 struct Running {
     node: Arc<Node>,
     runtime: tokio::runtime::Runtime,
-}
-
-fn free_port() -> u16 {
-    std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
 }
 
 impl Site {
@@ -63,7 +59,7 @@ impl Site {
             nodes: BTreeMap::new(),
             dirs: BTreeMap::new(),
         };
-        site.ports.insert(NodeId(1), free_port());
+        site.ports.insert(NodeId(1), ReservedPort::any().unwrap());
         site.start(NodeId(1)).await;
         site
     }
@@ -114,12 +110,11 @@ impl Site {
         })
         .await;
         let kv = kv.unwrap();
-        let address = |port: &u16| format!("127.0.0.1:{port}");
-        let listen = address(&self.ports[&id]);
+        let listen = self.ports[&id].address();
         let secure = Arc::new(PlainHello::new(id));
         let mut options = NodeOptions::new(host, dir, kv, self.root.clone(), id, secure, listen.clone());
         options.doors = Doors { rpc: listen, ..Doors::default() };
-        options.peers = self.ports.iter().map(|(node, port)| (*node, address(port))).collect();
+        options.peers = self.ports.iter().map(|(node, port)| (*node, port.address())).collect();
         options.limits.idle = Duration::from_millis(50);
         options.limits.sweep = Duration::from_secs(1);
         options.limits.floor_renewal = Duration::from_secs(1);
@@ -143,15 +138,16 @@ impl Site {
 
     /// Lets a node in that has not started yet.
     pub(crate) async fn let_in(&mut self, old: Option<NodeId>) -> NodeId {
-        let port = free_port();
+        let port = ReservedPort::any().unwrap();
+        let number = port.number();
         let token = random_array(&*benteng_host::real::host().random);
         let group = self.any().group();
         let valid = 3_600_000_000;
         group.propose(Command::CreateJoinToken { hash: token, valid, replaces: old }, None).await.unwrap();
         let node = NodeRow {
-            name: format!("node-{port}"),
-            zone: format!("zone-{port}"),
-            doors: Doors { rpc: format!("127.0.0.1:{port}"), ..Doors::default() },
+            name: format!("node-{number}"),
+            zone: format!("zone-{number}"),
+            doors: Doors { rpc: port.address(), ..Doors::default() },
             store: StoreId::default(),
             state: NodeState::Active,
             joined: SiteTime(0),
