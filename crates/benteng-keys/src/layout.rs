@@ -49,6 +49,26 @@ pub struct Piece {
     pub take: usize,
 }
 
+impl Piece {
+    /// Leaves it its first frame, and returns the rest if there is any.
+    pub fn split_behind_first_frame(&mut self) -> Option<Piece> {
+        if self.frames.len() < 2 {
+            return None;
+        }
+        let (frame, cipher, take) =
+            (self.frames.start + 1, self.cipher.start + FRAME_CIPHER, FRAME_PLAIN - self.skip);
+        let rest = Piece {
+            sequence: self.sequence,
+            frames: frame..self.frames.end,
+            cipher: cipher..self.cipher.end,
+            skip: 0,
+            take: self.take - take,
+        };
+        (self.frames.end, self.cipher.end, self.take) = (frame, cipher, take);
+        Some(rest)
+    }
+}
+
 impl PartLayout {
     /// The longest part that the 32-bit frame counter can count: 256 TiB.
     pub const PLAIN_MAX: u64 = (1 << 32) * FRAME_PLAIN_64;
@@ -173,6 +193,19 @@ mod tests {
         assert_eq!(layout.chunk_plain(u32::MAX), 0);
         assert_eq!(layout.frame_plain(0, u32::MAX), 0);
         assert_eq!(layout.pieces(u64::MAX - 1..u64::MAX).count(), 0);
+    }
+
+    #[test]
+    fn a_piece_that_is_split_is_the_pieces_of_its_two_ranges() {
+        let (f, c) = (FRAME_PLAIN_64, CHUNK_PLAIN_64);
+        let layout = PartLayout::new(c + 3 * f + 10);
+        let piece = |range| layout.pieces(range).next();
+        for (from, to) in [(0, 1), (0, f), (0, f + 1), (f - 1, f + 1), (5, 16 * f), (c + 7, c + 3 * f + 10)] {
+            let at = to.min((from / f + 1) * f);
+            let mut first = piece(from..to).expect("not empty");
+            assert_eq!(first.split_behind_first_frame(), piece(at..to), "{from}..{to}");
+            assert_eq!(Some(first), piece(from..at), "{from}..{to}");
+        }
     }
 
     #[test]

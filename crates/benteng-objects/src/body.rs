@@ -26,15 +26,17 @@ pub(crate) struct Cutter {
     declared: Option<u64>,
     limit: u64,
     total: u64,
-    /// What came beyond the last cut.
-    carry: Bytes,
+    /// What came beyond the last cut and is in memory.
+    gathered: Gathered,
+    /// Bytes of the next cut that were set aside.
+    aside: usize,
     ended: bool,
 }
 
 impl Cutter {
     /// Cuts `body`, which must have `declared` bytes if that is said, and may have `limit`.
     pub(crate) fn new(body: BodyIn, declared: Option<u64>, limit: u64) -> Cutter {
-        Cutter { body, declared, limit, total: 0, carry: Bytes::new(), ended: false }
+        Cutter { body, declared, limit, total: 0, gathered: Gathered::default(), aside: 0, ended: false }
     }
 
     /// Bytes that came so far.
@@ -45,32 +47,51 @@ impl Cutter {
     /// How many bytes the next cut takes at most, as far as that is known.
     pub(crate) fn expected(&self) -> usize {
         let cut = u64::try_from(CHUNK_PLAIN).unwrap_or(u64::MAX);
-        let carried = u64::try_from(self.carry.len()).unwrap_or(u64::MAX);
+        let carried = u64::try_from(self.aside + self.gathered.len).unwrap_or(u64::MAX);
         let left = self.declared.map_or(cut, |n| n.saturating_sub(self.total).saturating_add(carried));
         usize::try_from(left.min(cut)).unwrap_or(CHUNK_PLAIN)
     }
 
-    /// The next cut; `None` behind the end. All but the last have exactly 4 MiB.
+    /// Takes from the body until the next cut is whole, which it then says, or more than `most` bytes are in memory.
     ///
-    /// Errors: `Body`, `Length`, `TooLarge`. Cancellation: the body is lost.
-    pub(crate) async fn next(&mut self) -> Result<Option<Cut>> {
-        let mut gathered = Gathered::default();
-        gathered.push(std::mem::take(&mut self.carry));
+    /// Errors: `Body`, `Length`, `TooLarge`. Cancellation: nothing is lost.
+    pub(crate) async fn gather(&mut self, most: usize) -> Result<bool> {
         // One byte more than a chunk tells that this one is not the last.
-        while gathered.len <= CHUNK_PLAIN && !self.ended {
+        while self.aside + self.gathered.len <= CHUNK_PLAIN && !self.ended {
+            if self.gathered.len > most {
+                return Ok(false);
+            }
             match self.body.next().await {
                 Some(Ok(piece)) => {
                     self.count(piece.len())?;
-                    gathered.push(piece);
+                    self.gathered.push(piece);
                 }
                 Some(Err(e)) => return Err(Error::Body(e)),
                 None => self.end()?,
             }
         }
-        let last = if gathered.len <= CHUNK_PLAIN { Last::Yes } else { Last::No };
-        let (pieces, len, carry) = gathered.cut(CHUNK_PLAIN);
-        self.carry = carry;
-        Ok((len > 0).then_some(Cut { pieces, len, last }))
+        Ok(true)
+    }
+
+    /// Hands out what is in memory of the next cut; [`Cutter::cut`] wants it back.
+    pub(crate) fn set_aside(&mut self) -> Vec<Bytes> {
+        let (pieces, len, rest) = std::mem::take(&mut self.gathered).cut(CHUNK_PLAIN - self.aside);
+        self.gathered.push(rest);
+        self.aside += len;
+        pieces
+    }
+
+    /// The cut that is whole, beginning with what was set `aside`; `None` behind the end. All but the last have exactly
+    /// 4 MiB.
+    pub(crate) fn cut(&mut self, mut aside: Vec<Bytes>) -> Option<Cut> {
+        let mut pieces = self.set_aside();
+        if !aside.is_empty() {
+            aside.append(&mut pieces);
+            pieces = aside;
+        }
+        let len = std::mem::take(&mut self.aside);
+        let last = if self.gathered.len == 0 { Last::Yes } else { Last::No };
+        (len > 0).then_some(Cut { pieces, len, last })
     }
 
     fn count(&mut self, n: usize) -> Result<()> {
@@ -141,9 +162,18 @@ mod tests {
         Box::pin(futures::stream::iter(pieces.into_iter().map(Ok)))
     }
 
-    async fn cut_all(mut cutter: Cutter) -> Result<Vec<(Vec<u8>, Last)>> {
+    /// The next cut, with all set aside that is more than `most` bytes.
+    async fn next(cutter: &mut Cutter, most: usize) -> Result<Option<Cut>> {
+        let mut aside = Vec::new();
+        while !cutter.gather(most).await? {
+            aside.extend(cutter.set_aside());
+        }
+        Ok(cutter.cut(aside))
+    }
+
+    async fn cut_all(mut cutter: Cutter, most: usize) -> Result<Vec<(Vec<u8>, Last)>> {
         let mut out = Vec::new();
-        while let Some(cut) = cutter.next().await? {
+        while let Some(cut) = next(&mut cutter, most).await? {
             assert_eq!(cut.len, cut.pieces.iter().map(Bytes::len).sum::<usize>());
             out.push((cut.pieces.concat(), cut.last));
         }
@@ -151,13 +181,15 @@ mod tests {
     }
 
     fn check(pieces: Vec<Bytes>) {
+        check_with(pieces.clone(), CHUNK_PLAIN);
+        check_with(pieces.clone(), 64 << 10);
+        check_with(pieces, 0);
+    }
+
+    fn check_with(pieces: Vec<Bytes>, most: usize) {
         let whole = pieces.concat();
-        let cuts = futures::executor::block_on(cut_all(Cutter::new(
-            body(pieces),
-            Some(whole.len() as u64),
-            u64::MAX,
-        )))
-        .expect("a whole body");
+        let cutter = Cutter::new(body(pieces), Some(whole.len() as u64), u64::MAX);
+        let cuts = futures::executor::block_on(cut_all(cutter, most)).expect("a whole body");
         assert_eq!(cuts.iter().flat_map(|(bytes, _)| bytes.clone()).collect::<Vec<u8>>(), whole);
         for (i, (bytes, last)) in cuts.iter().enumerate() {
             let is_last = i + 1 == cuts.len();
@@ -192,7 +224,7 @@ mod tests {
     fn a_body_of_another_length_than_declared_is_refused() {
         let run = |declared, limit| {
             let cutter = Cutter::new(body(vec![Bytes::from_static(b"1234")]), declared, limit);
-            futures::executor::block_on(cut_all(cutter))
+            futures::executor::block_on(cut_all(cutter, CHUNK_PLAIN))
         };
         assert!(matches!(run(Some(3), 100), Err(Error::Length { declared: 3, got: 4 })));
         assert!(matches!(run(Some(5), 100), Err(Error::Length { declared: 5, got: 4 })));
@@ -204,7 +236,7 @@ mod tests {
     fn a_body_that_breaks_off_is_no_body() {
         let pieces = vec![Ok(Bytes::from_static(b"12")), Err(BodyError::Incomplete)];
         let cutter = Cutter::new(Box::pin(futures::stream::iter(pieces)), None, 100);
-        let end = futures::executor::block_on(cut_all(cutter));
+        let end = futures::executor::block_on(cut_all(cutter, CHUNK_PLAIN));
         assert!(matches!(end, Err(Error::Body(BodyError::Incomplete))), "{end:?}");
     }
 }

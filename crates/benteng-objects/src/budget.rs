@@ -44,10 +44,10 @@ impl Budget {
     ///
     /// Errors: `Unavailable` if there is none within the time. Cancellation: nothing is taken.
     pub(crate) async fn take(&self, clock: &dyn Clock, bytes: usize) -> Result<Permit> {
-        let n = self.count(bytes);
-        if let Ok(permit) = self.room.clone().try_acquire_many_owned(n) {
-            return Ok(Permit(permit));
+        if let Some(permit) = self.try_take(bytes) {
+            return Ok(permit);
         }
+        let n = self.count(bytes);
         metrics::counter!("benteng_objects_admission_waits_total", "budget" => self.what).increment(1);
         match timeout(clock, self.wait, self.room.clone().acquire_many_owned(n)).await {
             Ok(Ok(permit)) => Ok(Permit(permit)),
@@ -59,15 +59,24 @@ impl Budget {
         }
     }
 
+    /// Takes `bytes` if they are free now.
+    pub(crate) fn try_take(&self, bytes: usize) -> Option<Permit> {
+        self.room.clone().try_acquire_many_owned(self.count(bytes)).ok().map(Permit)
+    }
+
+    /// Whether more than half is taken.
+    pub(crate) fn is_short(&self) -> bool {
+        self.room.available_permits() < usize::try_from(self.total / 2).unwrap_or(0)
+    }
+
     /// Takes `bytes` if at least half of all is free: for what is only convenient, so that
     /// readers that stall on half of the budget never starve the others.
     pub(crate) fn take_spare(&self, bytes: usize) -> Option<Permit> {
-        let n = self.count(bytes);
         let half = usize::try_from(self.total / 2).unwrap_or(0);
         if self.room.available_permits() < half + bytes {
             return None;
         }
-        self.room.clone().try_acquire_many_owned(n).ok().map(Permit)
+        self.try_take(bytes)
     }
 }
 

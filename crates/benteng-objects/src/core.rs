@@ -19,6 +19,7 @@ use crate::limits::Limits;
 use crate::places::Places;
 use crate::progress::Progress;
 use crate::scrub::Scrubbing;
+use crate::spool::Spools;
 use crate::strays::Strays;
 use crate::wire::{Report, Vitals};
 
@@ -33,7 +34,10 @@ pub(crate) struct Core {
     pub(crate) gateway: Gateway,
     pub(crate) floors: Arc<Floors>,
     pub(crate) writes: Budget,
+    pub(crate) spools: Spools,
     pub(crate) reads: Budget,
+    /// Pieces of more than one frame that wait in connections.
+    pub(crate) downloads: Budget,
     pub(crate) listings: Budget,
     pub(crate) limits: Limits,
     pub(crate) findings: Findings,

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::keyring::Keys;
-use crate::read::{Ahead, Reading, Segment};
+use crate::read::{Consumer, Reading, Segment};
 use crate::{BodyOut, Bucket, ByteRange, Error, GetOptions, Got, Result, bucket, range};
 
 /// How often an object whose chunks are gone is looked up again (O5).
@@ -183,7 +183,7 @@ pub(crate) async fn open(
     key: &str,
     options: &GetOptions,
     purpose: Purpose,
-    ahead: Ahead,
+    consumer: Consumer,
 ) -> Result<Got> {
     let mut tries = 0;
     loop {
@@ -200,7 +200,7 @@ pub(crate) async fn open(
             }
             Source::Chunks(segments) => segments,
         };
-        let mut reading = Reading::new(core, floor, found.object.blob, &found.dek, segments, ahead)?;
+        let mut reading = Reading::new(core, floor, found.object.blob, &found.dek, segments, consumer)?;
         tries += 1;
         match reading.begin().await {
             Ok(()) => return Ok(got(&found, reading.into_stream())),

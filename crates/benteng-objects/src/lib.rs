@@ -10,6 +10,7 @@
 //! Not here: who may do what (`benteng-identity`), protocols of the doors, the rules of the
 //! state (`benteng-meta`), sealing (`benteng-keys`).
 
+mod admit; // lets a chunk of a body into memory
 mod api; // what a request says and what it gets
 mod authentic; // whether a copy is what its writer sealed
 mod body; // cuts a request body into chunks
@@ -59,6 +60,7 @@ mod rows; // every chunk that live rows name
 mod scrub; // every byte again
 mod service; // what this store answers to other nodes
 mod snapshot; // one state for a whole statement
+mod spool; // where slow bodies wait
 mod status; // how the site is
 mod strays; // chunks of groups that moved away
 mod sweep; // orphans, strays, missing copies

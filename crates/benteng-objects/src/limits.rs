@@ -7,7 +7,7 @@ use std::time::Duration;
 pub struct Limits {
     /// Bytes of bodies on their way in, plain and sealed together.
     pub write_bytes: usize,
-    /// Bytes of bodies read ahead of their readers.
+    /// Bytes of bodies read ahead of their readers; and as many again in whole pieces that wait for clients.
     pub read_bytes: usize,
     /// How long a request waits for room among those bytes before it answers `Unavailable`.
     pub admission: Duration,

@@ -31,6 +31,7 @@ use crate::progress::Progress;
 use crate::router::{Router, Services};
 use crate::scrub::Scrubbing;
 use crate::service::StoreService;
+use crate::spool::Spools;
 use crate::strays::Strays;
 use crate::tend::Own;
 use crate::{Error, Objects, Result, elsewhere, loops};
@@ -196,7 +197,9 @@ impl Node {
             gateway: Gateway::new(me),
             floors: Arc::new(Floors::default()),
             writes: Budget::new("writes", limits.write_bytes, limits.admission),
+            spools: Spools::new(dir.join("spool")),
             reads: Budget::new("reads", limits.read_bytes, limits.admission),
+            downloads: Budget::new("downloads", limits.read_bytes, limits.admission),
             listings: Budget::new("listings", limits.listings, limits.admission),
             limits,
             findings: Findings::default(),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::core::Core;
 use crate::get::Purpose;
-use crate::read::Ahead;
+use crate::read::Consumer;
 use crate::upload::UploadName;
 use crate::{
     BodyIn, Bucket, CopySource, Error, GetOptions, Got, HotTable, ListOptions, ListedPart, Page, PartLine,
@@ -99,7 +99,22 @@ impl Objects {
     /// Errors: `Rejected(NoSuchBucket | NoSuchKey | PreconditionFailed)`, `NotModified`, `RangeUnsatisfiable`,
     /// `Unavailable`; in the stream as well `Unreadable`: never other bytes than were written (I4).
     pub async fn get(&self, bucket: &Bucket, key: &str, options: GetOptions) -> Result<Got> {
-        let opened = get::open(&self.core, bucket, key, &options, Purpose::Answer, Ahead::One);
+        self.get_for(Consumer::Node, bucket, key, options).await
+    }
+
+    /// As [`Objects::get`], for a door, where pieces wait until the client takes them: they are small while many wait (I7).
+    pub async fn download(&self, bucket: &Bucket, key: &str, options: GetOptions) -> Result<Got> {
+        self.get_for(Consumer::Client, bucket, key, options).await
+    }
+
+    async fn get_for(
+        &self,
+        consumer: Consumer,
+        bucket: &Bucket,
+        key: &str,
+        options: GetOptions,
+    ) -> Result<Got> {
+        let opened = get::open(&self.core, bucket, key, &options, Purpose::Answer, consumer);
         let got = Box::pin(opened).await?;
         metrics::counter!("benteng_objects_gets_total").increment(1);
         Ok(got)

@@ -1,5 +1,5 @@
-//! How slowly a client may send: a body that trickles would hold its share of the upload
-//! budget for ever (I7).
+//! How slowly a client may send: a body that trickles would hold its connection, and its room in
+//! memory or in a spool, for ever (I7).
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -8,8 +8,7 @@ use std::time::Duration;
 use benteng_host::{Clock, Fut, Mono, sleep};
 
 /// Bytes a second that a request body must bring, on the average of one window. Low enough
-/// for ten parts at once over a bad line, high enough that holding a node's whole upload
-/// budget costs the sender as many connections as it has shares.
+/// for ten parts at once over a bad line, high enough that a chunk is whole in about an hour.
 pub const BODY_RATE_MIN: u64 = 1024;
 
 /// Watches one request body. Only time that the door waits for its client counts: a store

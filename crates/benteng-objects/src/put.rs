@@ -13,7 +13,7 @@ use crate::commit::{PartFacts, commit_chunks};
 use crate::core::Core;
 use crate::get::{Purpose, open};
 use crate::keyring::Keys;
-use crate::read::Ahead;
+use crate::read::Consumer;
 use crate::write::{Incoming, Place, Stored, StoredBytes, store_body};
 use crate::{
     BodyError, BodyIn, Bucket, CopySource, Error, GetOptions, Got, HotTable, PutDone, PutOptions, Result,
@@ -112,7 +112,7 @@ async fn store(
 pub(crate) async fn open_source(core: &Arc<Core>, from: CopySource) -> Result<(Got, BodyIn, u64)> {
     let CopySource { bucket, key, range, condition } = from;
     let options = GetOptions { range, part: None, condition };
-    let mut got = open(core, &bucket, &key, &options, Purpose::Source, Ahead::None).await?;
+    let mut got = open(core, &bucket, &key, &options, Purpose::Source, Consumer::Writer).await?;
     let length = got.range.map_or(got.size, |range| range.end - range.start);
     let body = std::mem::replace(&mut got.body, Box::pin(futures::stream::empty()));
     // The reader says in its log why it broke off; the writer only needs to know that it did.

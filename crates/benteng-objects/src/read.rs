@@ -33,13 +33,16 @@ pub(crate) struct Segment {
     pub(crate) range: Range<u64>,
 }
 
-/// How far the stream reads ahead of its consumer.
+/// Who takes the bytes of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ahead {
-    /// Not at all: the consumer takes room for writing between two pieces.
-    None,
-    /// One piece, while there is room to spare.
-    One,
+pub(crate) enum Consumer {
+    /// A copy. Nothing is read ahead: it takes room for writing between two pieces.
+    Writer,
+    /// Other work of this node. One piece is read ahead while there is room to spare.
+    Node,
+    /// A connection, in which a piece waits as long as the client likes. Read ahead as for the node; but pieces are
+    /// counted until they are dropped, and while too many are out they are single frames (I7).
+    Client,
 }
 
 /// One chunk's share of a read.
@@ -49,13 +52,27 @@ struct Want {
     piece: Piece,
 }
 
+/// A piece that is with a client.
+struct Counted {
+    plain: Bytes,
+    _share: Permit,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.plain
+    }
+}
+
 /// A read under way. It holds its floor until it is dropped (O5).
 pub(crate) struct Reading {
     core: Arc<Core>,
     reader: Origin,
     _floor: Arc<Floor>,
     expires: Mono,
-    ahead: Ahead,
+    consumer: Consumer,
+    /// What is left of a piece that was split; it comes before `wants`.
+    rest: Option<Want>,
     wants: Box<dyn Iterator<Item = Want> + Send>,
     under_way: FuturesOrdered<BoxFuture<'static, Result<(Bytes, Permit)>>>,
     /// Fetched before the answer began.
@@ -72,7 +89,7 @@ impl Reading {
         blob: BlobId,
         dek: &Dek,
         segments: Vec<Segment>,
-        ahead: Ahead,
+        consumer: Consumer,
     ) -> Result<Reading> {
         let reader = core.gateway.origin()?;
         let dek = dek.clone();
@@ -89,7 +106,8 @@ impl Reading {
             reader,
             _floor: floor,
             expires: core.host.clock.now() + core.limits.transfer_max,
-            ahead,
+            consumer,
+            rest: None,
             wants: Box::new(wants),
             under_way: FuturesOrdered::new(),
             first: None,
@@ -114,19 +132,19 @@ impl Reading {
             return Err(Error::Unavailable { why: "the transfer took longer than 12 h".to_owned() });
         }
         if self.under_way.is_empty() {
-            let Some(want) = self.wants.next() else { return Ok(None) };
+            let Some((want, share)) = self.want() else { return Ok(None) };
             let bytes = want.piece.cipher.len();
             let permit = self.core.reads.take(&*self.core.host.clock, bytes).await?;
-            self.start(want, permit);
+            self.start(want, permit, share);
         }
-        if self.ahead == Ahead::One && self.under_way.len() < 2 {
+        if self.consumer != Consumer::Writer && self.under_way.len() < 2 {
             // A full frame more is a fair guess of the next piece's size; the true one is taken.
             let room = self.core.reads.take_spare(benteng_keys::PIECE_CIPHER_MAX);
             if let Some(mut permit) = room
-                && let Some(want) = self.wants.next()
+                && let Some((want, share)) = self.want()
             {
                 permit.shrink_to(want.piece.cipher.len());
-                self.start(want, permit);
+                self.start(want, permit, share);
             }
         }
         match self.under_way.next().await {
@@ -136,9 +154,31 @@ impl Reading {
         }
     }
 
-    fn start(&mut self, want: Want, permit: Permit) {
+    /// The next piece to fetch, and its share of what clients may hold if it needs one.
+    fn want(&mut self) -> Option<(Want, Option<Permit>)> {
+        let mut want = self.rest.take().or_else(|| self.wants.next())?;
+        if self.consumer != Consumer::Client || want.piece.frames.len() < 2 {
+            return Some((want, None));
+        }
+        let share = self.core.downloads.try_take(want.piece.cipher.len());
+        if share.is_none() {
+            metrics::counter!("benteng_objects_reads_narrowed_total").increment(1);
+            let rest = want.piece.split_behind_first_frame();
+            self.rest = rest.map(|piece| Want { opener: want.opener.clone(), chunk: want.chunk, piece });
+        }
+        Some((want, share))
+    }
+
+    fn start(&mut self, want: Want, permit: Permit, share: Option<Permit>) {
         let (core, reader) = (self.core.clone(), self.reader);
-        self.under_way.push_back(Box::pin(async move { Ok((fetch(&core, reader, &want).await?, permit)) }));
+        self.under_way.push_back(Box::pin(async move {
+            let plain = fetch(&core, reader, &want).await?;
+            let plain = match share {
+                Some(share) => Bytes::from_owner(Counted { plain, _share: share }),
+                None => plain,
+            };
+            Ok((plain, permit))
+        }));
     }
 
     /// The rest as a stream; after an error it ends.

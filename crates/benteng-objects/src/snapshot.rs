@@ -14,7 +14,7 @@ use benteng_meta::{ObjectRow, Rejection, query};
 use crate::core::Core;
 use crate::floors::Floor;
 use crate::get::{self, Whole};
-use crate::read::{Ahead, Reading, Segment};
+use crate::read::{Consumer, Reading, Segment};
 use crate::{BodyOut, Bucket, Error, Result, bucket};
 
 /// A state, at or after everything that was acknowledged before it was taken. Cheap to clone.
@@ -103,7 +103,7 @@ impl File {
             Whole::Inline(plain) => return get::inline(plain, range),
             Whole::Chunks(segments) => within(segments, &range),
         };
-        let mut reading = Reading::new(core, floor.clone(), object.blob, dek, segments, Ahead::One)?;
+        let mut reading = Reading::new(core, floor.clone(), object.blob, dek, segments, Consumer::Node)?;
         reading.begin().await?;
         Ok(reading.into_stream())
     }

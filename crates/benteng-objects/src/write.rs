@@ -20,7 +20,7 @@ use crate::core::Core;
 use crate::digest::{Digests, compare, kind_name};
 use crate::fanout::{Durable, fan_out};
 use crate::leftovers::Attempting;
-use crate::{BodyIn, Error, Result, SentChecksum};
+use crate::{BodyIn, Error, Result, SentChecksum, admit};
 
 /// Hashing and sealing of more than this leaves the runtime's threads.
 const OFFLOAD: usize = 64 << 10;
@@ -125,6 +125,7 @@ pub(crate) async fn store_body(core: &Arc<Core>, place: &Place<'_>, incoming: In
     let expected = Expected { content_md5: incoming.content_md5, checksum: incoming.checksum };
     let mut writer = Writer {
         core: core.clone(),
+        dek: place.dek,
         cutter: Cutter::new(incoming.body, incoming.length, core.limits.body_max),
         digests: Some(Digests::new(kind)),
     };
@@ -132,13 +133,14 @@ pub(crate) async fn store_body(core: &Arc<Core>, place: &Place<'_>, incoming: In
     let whole = first.as_ref().is_none_or(|cut| cut.last == Last::Yes);
     let len = first.as_ref().map_or(0, |cut| cut.len);
     if whole && place.inline.is_some_and(|limit| len <= limit) {
-        return writer.inline(place.dek, first, expected);
+        return writer.inline(first, expected);
     }
     writer.chunks(place, permit, first, expected).await
 }
 
-struct Writer {
+struct Writer<'a> {
     core: Arc<Core>,
+    dek: &'a Dek,
     cutter: Cutter,
     /// Taken while they work.
     digests: Option<Digests>,
@@ -186,12 +188,10 @@ impl Window {
     }
 }
 
-impl Writer {
+impl Writer<'_> {
     /// Admits and cuts the next chunk.
     async fn cut(&mut self) -> Result<(Permit, Option<Cut>)> {
-        // Plain and sealed bytes are there at once only while the pool works on them.
-        let permit = self.core.writes.take(&*self.core.host.clock, self.cutter.expected().max(1)).await?;
-        Ok((permit, self.cutter.next().await?))
+        admit::next_cut(&self.core, self.dek, &mut self.cutter).await
     }
 
     fn finish(&mut self, expected: Expected) -> Result<([u8; 16], Checksum)> {
@@ -201,7 +201,7 @@ impl Writer {
         Ok((md5, checksum))
     }
 
-    fn inline(mut self, dek: &Dek, cut: Option<Cut>, expected: Expected) -> Result<Stored> {
+    fn inline(mut self, cut: Option<Cut>, expected: Expected) -> Result<Stored> {
         let pieces = cut.map_or_else(Vec::new, |cut| cut.pieces);
         let plain: Bytes = match <[Bytes; 1]>::try_from(pieces) {
             Ok([one]) => one,
@@ -211,7 +211,7 @@ impl Writer {
             digests.update(&plain);
         }
         let (md5, checksum) = self.finish(expected)?;
-        let bytes = StoredBytes::Inline(dek.seal_inline(&plain));
+        let bytes = StoredBytes::Inline(self.dek.seal_inline(&plain));
         Ok(Stored { size: self.cutter.total(), md5, checksum, bytes })
     }
 

@@ -184,7 +184,7 @@ async fn get_object(
 ) -> Result<Response, ApiError> {
     let bucket = objects.bucket(&name).await?;
     caller.may(Action::GetObject, on_object(&bucket, &key))?;
-    Ok(object_response(objects.get(&bucket, &key, GetOptions::default()).await?))
+    Ok(object_response(objects.download(&bucket, &key, GetOptions::default()).await?))
 }
 
 /// The bytes with their length: an error amid them breaks the connection off, so no client takes a part for the whole (I4).

@@ -7,3 +7,4 @@ mod healing; // nodes that are down, wiped, replaced
 mod moving; // nodes are drained and removed; damage that checksums do not see
 mod multipart; // uploads
 mod objects; // put, get, list, delete, copy
+mod slow; // clients on slow lines

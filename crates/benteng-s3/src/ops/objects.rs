@@ -44,7 +44,7 @@ impl Ops {
         check_version(input.version_id.as_deref())?;
         let bucket = self.object(&call, Action::GetObject, &input.bucket, &input.key).await?;
         let options = read_options(&call, input.part_number)?;
-        let got = self.objects.get(&bucket, &input.key, options).await;
+        let got = self.objects.download(&bucket, &input.key, options).await;
         let got = got.map_err(|e| hide_missing(&call, &bucket, e))?;
         let mut headers = HeaderMap::new();
         let wants_sum = input.checksum_mode.is_some_and(|mode| mode.as_str() == ChecksumMode::ENABLED);

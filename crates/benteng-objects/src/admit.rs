@@ -1,0 +1,80 @@
+//! Lets the next chunk of a body into memory (I7). A slow client gives its room up when others need it, and asks again
+//! once its chunk is whole: so many slow uploads keep nobody out.
+
+use std::time::Duration;
+
+use benteng_host::timeout;
+use benteng_keys::{CHUNK_PLAIN, Dek, FRAME_PLAIN};
+
+use crate::body::{Cut, Cutter};
+use crate::budget::Permit;
+use crate::core::Core;
+use crate::spool::Spool;
+use crate::{Error, Result};
+
+/// A body is slow if it brings less than `BRISK` bytes between two looks: 1 MiB a second.
+const LOOK: Duration = Duration::from_millis(250);
+const BRISK: u64 = 256 << 10;
+/// What a slow body gathers in memory before that goes to its spool.
+const BLOCK: usize = FRAME_PLAIN;
+
+/// The next cut of a body for the blob of `dek`, and the room for it.
+///
+/// Errors: `Body`, `Length`, `TooLarge`; `Unavailable` if there is no room in time. Cancellation: the body is lost.
+pub(crate) async fn next_cut(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Result<(Permit, Option<Cut>)> {
+    // Plain and sealed bytes are there at once only while the pool works on them.
+    let share = cutter.expected().max(1);
+    let permit = core.writes.take(&*core.host.clock, share).await?;
+    if share > BLOCK {
+        // Boxed, so that the futures of small writes stay small.
+        return Box::pin(gather_large(core, dek, cutter, (share, permit))).await;
+    }
+    cutter.gather(CHUNK_PLAIN).await?;
+    Ok((permit, cutter.cut(Vec::new())))
+}
+
+async fn gather_large(
+    core: &Core,
+    dek: &Dek,
+    cutter: &mut Cutter,
+    (share, permit): (usize, Permit),
+) -> Result<(Permit, Option<Cut>)> {
+    let Some(spool) = gather_until_in_the_way(core, dek, cutter).await? else {
+        return Ok((permit, cutter.cut(Vec::new())));
+    };
+    let mut spool = spool.append(cutter.set_aside()).await?;
+    drop(permit);
+    while !cutter.gather(BLOCK).await? {
+        // The reserve is the log's and the state's (O6).
+        if core.copies.disk().fill().under_reserve {
+            return Err(Error::Unavailable {
+                why: "this node has no room left for a slow upload".to_owned(),
+            });
+        }
+        spool = spool.append(cutter.set_aside()).await?;
+    }
+    let permit = core.writes.take(&*core.host.clock, share).await?;
+    Ok((permit, cutter.cut(spool.take_back().await?)))
+}
+
+/// Gathers a whole cut in memory, or ends before that with a spool for it. A node whose disk takes nothing is still a
+/// gateway: there the body keeps its room.
+async fn gather_until_in_the_way(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Result<Option<Spool>> {
+    loop {
+        let before = cutter.total();
+        if let Ok(whole) = timeout(&*core.host.clock, LOOK, cutter.gather(CHUNK_PLAIN)).await {
+            return whole.map(|_| None);
+        }
+        let slow = cutter.total() - before < BRISK;
+        if slow && core.writes.is_short() && !core.copies.disk().fill().under_reserve {
+            break;
+        }
+    }
+    match core.spools.open(&core.host, dek).await {
+        Ok(spool) => Ok(Some(spool)),
+        Err(e) => {
+            tracing::warn!(error = %e, "a slow upload stays in memory and may keep others waiting; look at the disk");
+            cutter.gather(CHUNK_PLAIN).await.map(|_| None)
+        }
+    }
+}
