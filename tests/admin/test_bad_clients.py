@@ -1,5 +1,6 @@
 """Clients that hold what they do not use: idle connections by the thousand, bodies that trickle, answers nobody reads (I7)."""
 
+import base64
 import os
 import resource
 import socket
@@ -11,6 +12,8 @@ from processes import Site, until
 
 IDLE = 2_000
 MIB = 1 << 20
+# Uploads at once: these nodes have memory for the chunks of ten.
+SLOW = 100
 
 
 @pytest.fixture
@@ -78,6 +81,34 @@ def rest(sock, patience):
     return came
 
 
+def ask_and_read_nothing(node, door, path, headers=""):
+    sock = socket.socket()
+    sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
+    sock.connect(("127.0.0.1", node.ports[door]))
+    sock.sendall(f"GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{node.ports[door]}\r\n{headers}\r\n".encode())
+    return sock
+
+
+def presigned(node, method, key):
+    url = node.s3().generate_presigned_url(method, Params={"Bucket": "arsip", "Key": key}, ExpiresIn=600)
+    return url.split(str(node.ports["s3"]), 1)[1]
+
+
+def test_i7_hundreds_of_slow_downloads_hold_little_memory(site):
+    first, large, count = site.nodes["first"], os.urandom(40 * MIB), 600
+    first.s3().put_object(Bucket="arsip", Key="large", Body=large)
+    before, path, deaf = memory(first), presigned(first, "get_object", "large"), []
+    try:
+        for _ in range(count):
+            deaf.append(ask_and_read_nothing(first, "s3", path))
+            assert deaf[-1].recv(12) == b"HTTP/1.1 200"
+        assert first.s3().get_object(Bucket="arsip", Key="large")["Body"].read() == large
+        assert memory(first) - before < count / 2, "each holds less than half of a piece of 1 MiB"
+    finally:
+        for sock in deaf:
+            sock.close()
+
+
 def test_i7_a_client_that_trickles_or_does_not_read_is_given_up_and_others_are_served(site):
     first = site.nodes["first"]
     client = first.s3()
@@ -86,22 +117,17 @@ def test_i7_a_client_that_trickles_or_does_not_read_is_given_up_and_others_are_s
     before = memory(first)
 
     # More than the node takes in flight, were they let: each asks for 40 MiB and reads nothing.
-    def link(method, key):
-        url = client.generate_presigned_url(method, Params={"Bucket": "arsip", "Key": key}, ExpiresIn=600)
-        return url.split(str(first.ports["s3"]), 1)[1]
-
-    began, deaf = time.monotonic(), []
-    for _ in range(30):
-        sock = socket.socket()
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-        sock.connect(("127.0.0.1", first.ports["s3"]))
-        sock.sendall(f"GET {link('get_object', 'large')} HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n".encode())
-        deaf.append(sock)
+    began, path = time.monotonic(), presigned(first, "get_object", "large")
+    deaf = [ask_and_read_nothing(first, "s3", path) for _ in range(30)]
+    login = base64.b64encode(f"ani:{site.env['BENTENG_ADMIN_PASSWORD']}".encode()).decode()
+    deaf.append(ask_and_read_nothing(first, "http", "/admin/v1/buckets/arsip/object?key=large", f"Authorization: Basic {login}\r\n"))
+    assert all(sock.recv(12) == b"HTTP/1.1 200" for sock in deaf)
     # … and bodies of 40 MiB that come a byte at a time.
     slow = []
-    for n in range(30):
+    for n in range(SLOW):
         sock = socket.create_connection(("127.0.0.1", first.ports["s3"]))
-        head = f"PUT {link('put_object', f'slow{n}')} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: {40 * MIB}\r\n\r\n"
+        path = presigned(first, "put_object", f"slow{n}")
+        head = f"PUT {path} HTTP/1.1\r\nHost: 127.0.0.1:{first.ports['s3']}\r\nContent-Length: {40 * MIB}\r\n\r\n"
         sock.sendall(head.encode() + b"x" * 1000)
         slow.append(sock)
     over = threading.Event()
@@ -124,6 +150,8 @@ def test_i7_a_client_that_trickles_or_does_not_read_is_given_up_and_others_are_s
             assert client.get_object(Bucket="arsip", Key="small")["Body"].read() == b"y" * 4_000
             served += 1
         assert served > 20
+        # Whole chunks too, not only what fits between the slow ones.
+        client.put_object(Bucket="arsip", Key="large", Body=large)
         assert memory(first) - before < 256
         # All of them are let go: at least 1 KiB a second of a body, some bytes of an answer a minute.
         until("the end of the slow ones", lambda: all(rest(sock, 0.01) is not None for sock in slow), 120)

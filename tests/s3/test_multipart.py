@@ -3,7 +3,10 @@
 import base64
 import concurrent.futures
 import hashlib
+import http.client
 import os
+import select
+import urllib.parse
 
 import pytest
 from botocore.exceptions import ClientError
@@ -324,3 +327,26 @@ def test_a_client_without_default_sums(site, bucket):
     upload_id, listed = upload(client, bucket, "k", [b"a" * PART, b"b"])
     complete(client, bucket, "k", upload_id, listed)
     assert client.head_object(Bucket=bucket, Key="k", ChecksumMode="ENABLED")["ChecksumCRC64NVME"]
+
+
+def test_i7_large_documents_that_stall_keep_no_upload_from_its_end(client, bucket):
+    upload = {"Bucket": bucket, "Key": "k", "UploadId": client.create_multipart_upload(Bucket=bucket, Key="k")["UploadId"]}
+    part = {"PartNumber": 1, "ETag": client.upload_part(**upload, PartNumber=1, Body=b"isi")["ETag"]}
+    url = urllib.parse.urlsplit(client.generate_presigned_url("complete_multipart_upload", Params=upload))
+    # A node has room for eight of the largest; the ninth is told so.
+    stalled = {}
+    try:
+        for _ in range(9):
+            link = http.client.HTTPConnection(url.netloc)
+            link.putrequest("POST", f"{url.path}?{url.query}")
+            link.putheader("Content-Length", 8 * MIB)
+            link.endheaders(b"<")
+            stalled[link.sock] = link
+        (refused,), _, _ = select.select(list(stalled), [], [], 50)
+        answer = stalled[refused].getresponse()
+        assert answer.status == 503 and b"<Code>SlowDown</Code>" in answer.read()
+        client.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    finally:
+        for link in stalled.values():
+            link.close()
+    assert client.get_object(Bucket=bucket, Key="k")["Body"].read() == b"isi"

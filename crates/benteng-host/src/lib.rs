@@ -20,6 +20,7 @@ mod fate; // the end of the process, as a seam
 pub mod golden; // golden files of every crate; none in a release build
 mod kv; // ordered key-value store without a write-ahead log
 mod net; // byte streams between nodes
+mod patient; // a client that stops reading is let go
 pub mod planted; // bugs that the simulator plants to test its checkers; none in a release build
 mod probe; // marks of rare branches and facts to be judged, seen by the simulator
 mod random; // entropy
@@ -36,6 +37,7 @@ pub use error::{Error, Result};
 pub use fate::Fate;
 pub use kv::{Batch, Kv, KvView, Op, Step, Verified, Visit, prefix_end};
 pub use net::{Listener, Net, Stream};
+pub use patient::Patient;
 pub use probe::{probe, witness, witnessed};
 pub use random::{Neighbours, Random, random_array, random_u64};
 pub use seats::{AnswerBody, Busy, Seat, Seats};

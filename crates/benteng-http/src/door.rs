@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use benteng_host::{AnswerBody, Host, Listener, Seat, Seats, Stream, Task};
+use benteng_host::{AnswerBody, Clock, Host, Listener, Patient, Seat, Seats, Stream, Task};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
@@ -14,6 +14,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::Service;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -22,6 +23,8 @@ use crate::{Error, Services, routes};
 
 /// A client that has not sent its request line and headers by then is hung up on.
 const HEADERS_WITHIN: Duration = Duration::from_secs(30);
+/// So is one that takes nothing of its answer for so long.
+const READS_WITHIN: Duration = Duration::from_secs(60);
 /// As for TLS handshakes.
 const HANDSHAKE_WITHIN: Duration = Duration::from_secs(10);
 /// Requests under way get this long when the door closes.
@@ -100,7 +103,8 @@ impl HttpDoor {
         });
         let (closing, closed) = watch::channel(false);
         let seats = Seats::new(connections_max);
-        let accepting = accept(listener, Shared { speaks, router, tls, seats, closed });
+        let accepting =
+            accept(listener, Shared { speaks, router, tls, seats, closed, clock: host.clock.clone() });
         let accepting = host.tasks.spawn("http door", Box::pin(accepting));
         tracing::info!(%addr, door = key, "http door open");
         Ok(HttpDoor { addr, closing, accepting })
@@ -128,6 +132,7 @@ struct Shared {
     tls: Option<TlsAcceptor>,
     seats: Arc<Seats>,
     closed: watch::Receiver<bool>,
+    clock: Arc<dyn Clock>,
 }
 
 /// Accepts connections until the door closes. Each runs in the set, so its panic is seen and ends nothing else.
@@ -182,6 +187,7 @@ fn note(ended: Result<(), tokio::task::JoinError>) {
 }
 
 async fn serve(stream: Box<dyn Stream>, seat: Arc<Seat>, shared: Shared) {
+    let stream = Patient::new(stream, shared.clock.clone(), READS_WITHIN);
     let Some(tls) = shared.tls.clone() else { return talk(stream, seat, shared).await };
     let shaken = tokio::select! {
         shaken = tokio::time::timeout(HANDSHAKE_WITHIN, tls.accept(stream)) => shaken,
@@ -194,7 +200,11 @@ async fn serve(stream: Box<dyn Stream>, seat: Arc<Seat>, shared: Shared) {
     }
 }
 
-async fn talk<S: Stream + 'static>(stream: S, seat: Arc<Seat>, shared: Shared) {
+async fn talk<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    stream: S,
+    seat: Arc<Seat>,
+    shared: Shared,
+) {
     let Shared { speaks, router, closed, .. } = shared;
     let (stream, service) =
         (TokioIo::new(stream), Answering { router: TowerToHyperService::new(router), seat: seat.clone() });

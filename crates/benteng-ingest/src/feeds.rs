@@ -80,7 +80,7 @@ impl Feeds {
         Feeds(Arc::new(Inner { lake, tasks: Mutex::default(), room, tags }))
     }
 
-    /// Room for a request of so many plain bytes. Take it before the body is read.
+    /// Room for a request of so many plain bytes. Take it before a large body is read.
     ///
     /// Errors: `Busy`: it will not be there soon; the sender is to come again.
     pub async fn room(&self, bytes: usize) -> Result<Room> {

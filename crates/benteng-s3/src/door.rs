@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Host, Listener, Seat, Seats, Stream, Task, sleep, timeout};
+use benteng_host::{Host, Listener, Patient, Seat, Seats, Stream, Task, sleep, timeout};
 use benteng_identity::Identity;
 use benteng_objects::Objects;
 use futures::stream::FuturesUnordered;
@@ -22,7 +22,6 @@ use crate::TableFiles;
 use crate::front::Front;
 use crate::names::Hosts;
 use crate::service::Operations;
-use crate::socket::Patient;
 
 /// Buffer of one connection for heads and for what is read ahead of a body.
 const BUFFER_BYTES: usize = 256 << 10;

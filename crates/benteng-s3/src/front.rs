@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_host::{Busy, Host, random_array};
+use benteng_host::{Busy, Host, random_array, timeout};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SERVER};
@@ -13,7 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Status
 use hyper::body::Incoming;
 use s3s::service::S3Service;
 use s3s::{Body, S3Error, S3ErrorCode, S3Result};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::answer::{Answer, Record};
 use crate::body::Intake;
@@ -27,8 +27,11 @@ use crate::xml;
 
 /// Largest XML body: 1000 keys of 1024 bytes, each byte written as `&#x1F;`, fit.
 const XML_MAX: u64 = 8 << 20;
-/// XML of all requests together, in KiB; more wait.
+/// XML of all large requests together, in KiB; more wait, and are then refused.
 const XML_BUDGET_KIB: usize = 64 << 10;
+const XML_ROOM_WITHIN: Duration = Duration::from_secs(5);
+/// XML up to this is bounded by the number of connections alone, so that it never waits for others' slow bodies.
+const XML_SMALL: u64 = 64 << 10;
 /// Headers that are ours to read; s3s would refuse what AWS takes, or do what is done already.
 pub(crate) const TAKEN: [&str; 11] = [
     "authorization",
@@ -144,12 +147,28 @@ impl Front {
         Ok((response, Some(call)))
     }
 
+    /// A share of the budget for XML of `length` bytes, if it needs one. Errors: `SlowDown`.
+    async fn xml_room(&self, length: u64) -> S3Result<Option<SemaphorePermit<'_>>> {
+        if length <= XML_SMALL {
+            return Ok(None);
+        }
+        let kib = u32::try_from(length.div_ceil(1024)).unwrap_or(u32::MAX);
+        let Ok(Ok(permit)) =
+            timeout(self.host.clock.as_ref(), XML_ROOM_WITHIN, self.xml.acquire_many(kib)).await
+        else {
+            let message =
+                "Please reduce your request rate: too many large XML documents are in flight; retry";
+            return Err(fault(S3ErrorCode::SlowDown, message));
+        };
+        Ok(Some(permit))
+    }
+
     /// Reads an XML body whole; the second value holds its share of the budget.
     async fn read_xml(
         &self,
         call: &Call,
         pairs: &[(String, String, &str)],
-    ) -> S3Result<(Bytes, Option<tokio::sync::SemaphorePermit<'_>>)> {
+    ) -> S3Result<(Bytes, Option<SemaphorePermit<'_>>)> {
         let chunked = call.headers.contains_key(http::header::TRANSFER_ENCODING);
         let length = call
             .headers
@@ -166,9 +185,7 @@ impl Front {
         if length > XML_MAX {
             return Err(fault(S3ErrorCode::MaxMessageLengthExceeded, "Your request was too big."));
         }
-        let kib = u32::try_from(length.div_ceil(1024)).unwrap_or(u32::MAX);
-        // Never closed, so this only waits.
-        let permit = self.xml.acquire_many(kib).await.ok();
+        let permit = self.xml_room(length).await?;
         let (mut stream, _) = call.intake.open(call.whole_plan());
         let mut body = Vec::with_capacity(usize::try_from(length).unwrap_or_default());
         while let Some(piece) = stream.next().await {

@@ -26,7 +26,6 @@ mod names; // hosts, paths, queries
 mod ops; // the operations
 mod service; // the operations as s3s wants them
 mod sign; // who signed the request
-mod socket; // a client that stops reading is let go
 mod tables; // files of tables
 mod token; // continuation tokens
 mod xml; // what XML can carry

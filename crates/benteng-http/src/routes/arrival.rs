@@ -20,6 +20,9 @@ use crate::caller::Caller;
 
 /// Bytes of a request, unpacked.
 pub(super) const BODY_MAX: usize = 16 << 20;
+/// Bytes as they are sent that are read before there is room for them, no more than a connection's buffer holds anyway.
+/// Most batches end within them: those hold no room while they travel, and then only what they need.
+const READ_FIRST: usize = 256 << 10;
 
 /// A request's body, and room for it.
 pub(super) struct Sent {
@@ -84,10 +87,14 @@ pub(super) async fn read(
             return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_encoding", message));
         }
     };
-    let length = headers.get(header::CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
-    let room = packing.room(feeds, length).await?;
-    let mut all = BytesMut::new();
-    gather(&mut incoming(body), &mut all, BODY_MAX + 1).await?;
+    let (mut body, mut all) = (incoming(body), BytesMut::new());
+    gather(&mut body, &mut all, READ_FIRST).await?;
+    let ended = all.len() < READ_FIRST;
+    let declared = || headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
+    let room = packing.room(feeds, if ended { Some(all.len()) } else { declared() }).await?;
+    if !ended {
+        gather(&mut body, &mut all, BODY_MAX + 1).await?;
+    }
     if all.len() > BODY_MAX {
         return Err(too_large());
     }

@@ -1,4 +1,4 @@
-//! A client that stops reading is let go: its answer holds a place in the object layer.
+//! A client that stops reading is let go: its answer holds a seat of its door, memory, and perhaps a read.
 
 use std::io;
 use std::pin::Pin;
@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use benteng_host::{Clock, Fut, sleep};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::{Clock, Fut, sleep};
+
 /// A stream whose writes fail once the peer has taken nothing for `patience`.
-pub(crate) struct Patient<S> {
+pub struct Patient<S> {
     inner: S,
     clock: Arc<dyn Clock>,
     patience: Duration,
@@ -20,12 +21,13 @@ pub(crate) struct Patient<S> {
 }
 
 impl<S> Patient<S> {
-    pub(crate) fn new(inner: S, clock: Arc<dyn Clock>, patience: Duration) -> Patient<S> {
+    /// Watches the writes to `inner`; one that waits too long fails with `TimedOut`.
+    pub fn new(inner: S, clock: Arc<dyn Clock>, patience: Duration) -> Patient<S> {
         Patient { inner, clock, patience, alarm: None, waits: Arc::default() }
     }
 
     /// Whether bytes wait for the peer to take them, now and later.
-    pub(crate) fn waits(&self) -> Arc<AtomicBool> {
+    pub fn waits(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.waits)
     }
 
@@ -94,7 +96,7 @@ mod tests {
 
     #[tokio::test]
     async fn i7_a_client_that_stops_reading_is_let_go() {
-        let host = benteng_host::real::host();
+        let host = crate::real::host();
         let (near, far) = tokio::io::duplex(16);
         let mut near = Patient::new(near, host.clock, Duration::from_millis(20));
         let waits = near.waits();
