@@ -1,6 +1,6 @@
 //! Nodes are drained and removed while clients go on; damage that checksums do not see; scrub now.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use benteng_chunks::NewChunk;
 use benteng_meta::ids::*;
@@ -10,8 +10,13 @@ use bytes::Bytes;
 
 use crate::harness::*;
 
-/// Writes objects of three sizes until it is told to stop; returns what was acknowledged.
-async fn load(objects: Objects, bucket: Bucket, stop: &AtomicBool) -> Vec<(String, Bytes)> {
+/// Writes objects of three sizes until it is told to stop; counts and returns what was acknowledged.
+async fn load(
+    objects: Objects,
+    bucket: Bucket,
+    stop: &AtomicBool,
+    count: &AtomicUsize,
+) -> Vec<(String, Bytes)> {
     let mut written = Vec::new();
     for n in 0_u64.. {
         if stop.load(Ordering::Relaxed) {
@@ -21,6 +26,7 @@ async fn load(objects: Objects, bucket: Bucket, stop: &AtomicBool) -> Vec<(Strin
         // A leader that is handed over refuses for a moment; what is refused is not there.
         if put(&objects, &bucket, &key, &bytes).await.is_ok() {
             written.push((key, bytes));
+            count.store(written.len(), Ordering::Relaxed);
         }
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
@@ -38,20 +44,23 @@ async fn o3_a_leader_is_drained_under_load_and_gives_its_room_back() {
     let bucket = site.node(1).objects().create_bucket("data", "ani").await.unwrap();
     let leader = site.node(1).group().leader().unwrap().0;
     let other = if leader == 4 { 3 } else { 4 };
-    let stop = AtomicBool::new(false);
+    let (stop, count) = (AtomicBool::new(false), AtomicUsize::new(0));
+    let so_far = || count.load(Ordering::Relaxed);
     let drained = async {
-        until("some objects", async || site.node(leader).store().usage().chunks > 10).await;
+        until("some objects", async || site.node(leader).store().usage().chunks > 10 && so_far() > 20).await;
         let drain = Command::SetNodeState { node: NodeId(leader), state: NodeState::Draining };
         site.node(other).group().propose(drain, None).await.unwrap();
+        let before = so_far();
         until("the drain", async || {
             let view = view(&site, leader).await;
             view.groups == 0 && !view.voter && !view.leader
         })
         .await;
+        until("writes behind the drain's beginning", async || so_far() > before + 3).await;
         stop.store(true, Ordering::Relaxed);
     };
-    let (written, ()) = tokio::join!(load(site.node(other).objects(), bucket.clone(), &stop), drained);
-    assert!(written.len() > 20, "{} objects were written", written.len());
+    let (written, ()) =
+        tokio::join!(load(site.node(other).objects(), bucket.clone(), &stop, &count), drained);
     // What died and what was given up leave nothing: the node holds no live chunk.
     until("room", async || site.node(leader).store().usage().chunks == 0).await;
     let evicted = view(&site, leader).await.report.unwrap().evicted;
@@ -242,14 +251,15 @@ async fn s8_two_nodes_acknowledge_what_both_have_and_grow_to_three_under_load() 
     site.settled().await;
     put(&site.node(2).objects(), &bucket, "again", &large).await.unwrap();
 
-    let stop = AtomicBool::new(false);
+    let (stop, count) = (AtomicBool::new(false), AtomicUsize::new(0));
     let objects = site.node(1).objects();
     let grown = async {
+        until("a write", async || count.load(Ordering::Relaxed) > 0).await;
         site.add(None).await;
         site.settled().await;
         stop.store(true, Ordering::Relaxed);
     };
-    let (written, ()) = tokio::join!(load(objects, bucket.clone(), &stop), grown);
+    let (written, ()) = tokio::join!(load(objects, bucket.clone(), &stop, &count), grown);
     let status = site.any().objects().status().await.unwrap();
     assert_eq!((status.copies, status.copies_min), (3, 2));
     until("three votes", async || {
