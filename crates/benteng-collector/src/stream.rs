@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use benteng_host::real::keep_alive;
 use benteng_ingest::now;
 use benteng_telemetry::syslog::Framer;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -63,6 +64,7 @@ pub(crate) async fn accept(listener: TcpListener, streams: Streams, most: usize)
 }
 
 async fn serve(stream: TcpStream, from: SocketAddr, to: &Streams) -> io::Result<()> {
+    keep_alive(&stream)?;
     match &to.tls {
         Some(tls) => read(timeout(HANDSHAKE_WITHIN, tls.accept(stream)).await??, from, to).await,
         None => read(stream, from, to).await,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub use clock::SystemClock;
 pub use disk::RealDisk;
 pub use fate::ProcessAbort;
-pub use net::{ReservedPort, Tcp};
+pub use net::{ReservedPort, Tcp, keep_alive};
 pub use random::SystemEntropy;
 pub use rocks::{RocksKv, RocksOptions};
 pub use tasks::TokioTasks;

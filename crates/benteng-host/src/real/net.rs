@@ -1,11 +1,29 @@
 //! TCP with `TCP_NODELAY` (without it small requests wait for delayed acks: a quarter of the throughput).
 
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use crate::{Error, Fut, Listener, Net, Result, Stream};
+
+/// How often a silent peer is asked whether it is there.
+const PROBE_EVERY: Duration = Duration::from_secs(60);
+/// Probes without an answer that end a connection: after a quarter of an hour, when a peer with something to send gives up,
+/// too (`tcp_retries2`, tcp(7)). An outage that it would have sat out must not cost it the connection.
+const PROBES: u32 = 15;
+
+/// Lets the kernel end a connection whose peer is gone without a word, as after a power cut: else a door that waits for
+/// its next message keeps its seat for ever (RFC 9293 §3.8.4). [`Tcp`] does so for all that it accepts.
+///
+/// Errors: the kernel's.
+pub fn keep_alive(stream: &TcpStream) -> io::Result<()> {
+    let probes = TcpKeepalive::new().with_time(PROBE_EVERY).with_interval(PROBE_EVERY).with_retries(PROBES);
+    SockRef::from(stream).set_tcp_keepalive(&probes)
+}
 
 /// The machine's TCP stack.
 pub struct Tcp;
@@ -44,7 +62,8 @@ impl Listener for Bound {
         Box::pin(async move {
             let (stream, peer) =
                 self.inner.accept().await.map_err(|e| Error::new("accept on", &self.local, e))?;
-            stream.set_nodelay(true).map_err(|e| Error::new("accept on", &self.local, e))?;
+            let set = stream.set_nodelay(true).and_then(|()| keep_alive(&stream));
+            set.map_err(|e| Error::new("accept on", &self.local, e))?;
             Ok((Box::new(stream) as Box<dyn Stream>, peer.to_string()))
         })
     }
