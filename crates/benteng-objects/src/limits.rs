@@ -38,6 +38,8 @@ pub struct Limits {
     pub floor_void: Duration,
     /// Between two searches for orphans and for missing copies.
     pub sweep: Duration,
+    /// Chunks that one such search keeps in mind as orphans; the next goes on behind them.
+    pub orphans: usize,
     /// Time within which every stored byte is read again.
     pub scrub: Duration,
     /// Bytes per second of a scrub that somebody asked for.
@@ -57,6 +59,7 @@ impl Limits {
         self.write_bytes = self.write_bytes.clamp(chunk, 1 << 30);
         self.read_bytes = self.read_bytes.clamp(chunk, 1 << 30);
         self.listings = self.listings.clamp(1, 1024);
+        self.orphans = self.orphans.max(1);
         self.repair_parallel = self.repair_parallel.clamp(1, 64);
         self.repair_rate = self.repair_rate.max(1 << 20);
         self.scrub_rate = self.scrub_rate.max(1 << 20);
@@ -83,6 +86,7 @@ impl Default for Limits {
             floor_renewal: Duration::from_secs(120),
             floor_void: Duration::from_secs(600),
             sweep: Duration::from_secs(3600),
+            orphans: 10_000,
             scrub: Duration::from_secs(14 * 24 * 3600),
             scrub_rate: 64 << 20,
             removal_hurry_percent: 85,

@@ -4,10 +4,11 @@
 use std::sync::{Mutex, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{KvView, Mono, Visit, prefix_end, probe};
+use benteng_host::{KvView, Mono, Visit, probe};
 use benteng_meta::codec;
 use benteng_meta::ids::*;
 use benteng_meta::{Command, DeadBlobRow, DeadPartRow, FloorRow, SiteRow, key, query};
+use bytes::Bytes;
 
 use crate::core::Core;
 use crate::{Error, Result};
@@ -169,7 +170,7 @@ fn dead_parts(view: &dyn KvView, after: StateSeq, upto: StateSeq, limit: usize) 
         return Ok(out);
     }
     view.scan(&from, &to, &mut |row_key, value| {
-        match dead(row_key, value) {
+        match codec::decode(value).map_err(Error::from).and_then(|row| Dead::of(row_key, &row)) {
             Ok(row) => out.push(row),
             Err(e) => failed = Some(e),
         }
@@ -179,40 +180,38 @@ fn dead_parts(view: &dyn KvView, after: StateSeq, upto: StateSeq, limit: usize) 
     failed.map_or(Ok(out), Err)
 }
 
-fn dead(row_key: &[u8], value: &[u8]) -> Result<Dead> {
-    let malformed =
-        || benteng_meta::Error::Decode { what: "dead part", why: "its key is malformed".to_owned() };
-    let (seq, blob) = key::split_seq(row_key).ok_or_else(malformed)?;
-    let rest = row_key.get(25..).ok_or_else(malformed)?;
-    let (part, rest) = rest.split_first_chunk::<2>().ok_or_else(malformed)?;
-    let (attempt, _) = rest.split_first_chunk::<8>().ok_or_else(malformed)?;
-    let row: DeadPartRow = codec::decode(value)?;
-    Ok(Dead {
-        seq,
-        blob: BlobId(uuid::Uuid::from_bytes(blob)),
-        part: PartNumber(u16::from_be_bytes(*part)),
-        attempt: Attempt(u64::from_be_bytes(*attempt)),
-        chunks: row.chunks,
-        at: row.at,
-    })
+impl Dead {
+    fn of(row_key: &[u8], row: &DeadPartRow) -> Result<Dead> {
+        let malformed =
+            || benteng_meta::Error::Decode { what: "dead part", why: "its key is malformed".to_owned() };
+        let (seq, blob) = key::split_seq(row_key).ok_or_else(malformed)?;
+        let rest = row_key.get(25..).ok_or_else(malformed)?;
+        let (part, rest) = rest.split_first_chunk::<2>().ok_or_else(malformed)?;
+        let (attempt, _) = rest.split_first_chunk::<8>().ok_or_else(malformed)?;
+        Ok(Dead {
+            seq,
+            blob: BlobId(uuid::Uuid::from_bytes(blob)),
+            part: PartNumber(u16::from_be_bytes(*part)),
+            attempt: Attempt(u64::from_be_bytes(*attempt)),
+            chunks: row.chunks,
+            at: row.at,
+        })
+    }
 }
 
-/// Attempts that wait in the dead rows of `view`: orphans are looked for among the others.
-pub(crate) fn waiting(view: &dyn KvView, of: &mut dyn FnMut(BlobId, PartNumber, Attempt)) -> Result<()> {
-    let table = key::table(key::Table::DeadPart);
-    let mut failed = None;
-    view.scan(&table, &prefix_end(&table), &mut |row_key, value| match dead(row_key, value) {
-        Ok(row) => {
-            of(row.blob, row.part, row.attempt);
-            Visit::Continue(())
-        }
-        Err(e) => {
-            failed = Some(e);
-            Visit::Break(())
-        }
-    })
-    .map_err(benteng_meta::Error::from)?;
-    failed.map_or(Ok(()), Err)
+/// Tells of one page of the attempts that wait in dead rows, behind the row `after`; returns the last row, unless none
+/// follows it. Rows are only added at the end, so the next page may be of a newer view.
+pub(crate) fn waiting(
+    view: &dyn KvView,
+    after: Option<&[u8]>,
+    of: &mut dyn FnMut(BlobId, PartNumber, Attempt),
+) -> Result<Option<Bytes>> {
+    let mut rows = query::page::<DeadPartRow>(view, &key::table(key::Table::DeadPart), after, PAGE)?;
+    for (row_key, row) in &rows {
+        let Dead { blob, part, attempt, .. } = Dead::of(row_key, row)?;
+        of(blob, part, attempt);
+    }
+    Ok(if rows.len() == PAGE { rows.pop().map(|(last, _)| last) } else { None })
 }
 
 /// The first blob of `after..=upto` that must stay. Death times grow with the sequence, so it is sought in strides that
@@ -276,7 +275,6 @@ mod tests {
     use std::collections::BTreeMap;
 
     use benteng_meta::{BlobRow, Body, PartRow};
-    use bytes::Bytes;
     use proptest::prelude::*;
 
     use super::*;

@@ -18,8 +18,6 @@ use crate::{Result, compare, removal};
 
 /// Chunks or rows per look at the state.
 const PAGE: usize = 256;
-/// Orphans removed per sweep; the rest waits for the next.
-const ORPHANS_MAX: usize = 10_000;
 
 /// Looks for missing copies and orphans every now and then, and for orphans as soon as a gateway process has a
 /// successor: what it had begun and never committed need not stay for long (O1).
@@ -33,13 +31,15 @@ struct Last {
     ended: Option<Mono>,
     /// The gateways' rows at the last search for orphans.
     gateways: Vec<(Bytes, GatewayRow)>,
+    /// The last orphan that a sweep had room for, if there were more.
+    orphans_after: Option<ChunkId>,
 }
 
 impl Sweep {
     /// One look whether there is something to do, and that.
     pub(crate) async fn round(&self, core: &Core) -> Result<()> {
         let last = || self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        let Last { ended, gateways: known } = last().clone();
+        let Last { ended, gateways: known, mut orphans_after } = last().clone();
         let due = ended.is_none_or(|at| core.host.clock.now().since(at) >= core.limits.sweep);
         let gateways = query::all::<GatewayRow>(&*core.group.local()?, key::Table::Gateway)?;
         if due {
@@ -48,10 +48,10 @@ impl Sweep {
             find_missing(core).await?;
         }
         if due || gateways != known {
-            sweep(core).await?;
+            orphans_after = sweep(core, orphans_after).await?;
         }
         let ended = if due { Some(core.host.clock.now()) } else { ended };
-        *last() = Last { ended, gateways };
+        *last() = Last { ended, gateways, orphans_after };
         Ok(())
     }
 }
@@ -89,11 +89,13 @@ pub(crate) async fn find_missing(core: &Core) -> Result<u64> {
     Ok(found)
 }
 
-/// Removes orphans (O1) and counts strays, which `strays` gives up. Returns how many were removed.
-pub(crate) async fn sweep(core: &Core) -> Result<u64> {
+/// Removes orphans (O1) behind `orphans_after`, and counts strays, which `strays` gives up. Returns where the next sweep
+/// goes on if there was no room for all: the dead look like orphans here, and would take that room each time.
+async fn sweep(core: &Core, orphans_after: Option<ChunkId>) -> Result<Option<ChunkId>> {
     let mut after = None;
     let mut strays = 0_u64;
     let mut orphans: BTreeSet<ChunkId> = BTreeSet::new();
+    let mut next = None;
     loop {
         let page = core.copies.disk().list(after, PAGE).map_err(failed)?;
         let Some((last, _)) = page.last() else { break };
@@ -103,21 +105,24 @@ pub(crate) async fn sweep(core: &Core) -> Result<u64> {
         let layout = Layout::of(&*view)?;
         for (chunk, origin) in page {
             match judge(core, &*view, &layout, chunk, origin)? {
-                Judged::Orphan if orphans.len() < ORPHANS_MAX => {
+                Judged::Kept => {}
+                Judged::Orphan if Some(chunk) <= orphans_after => {}
+                Judged::Orphan if orphans.len() >= core.limits.orphans => next = orphans.last().copied(),
+                Judged::Orphan => {
                     orphans.insert(chunk);
                 }
                 Judged::Stray => {
                     strays += 1;
                     core.strays.found(chunk.placement_group());
                 }
-                Judged::Kept | Judged::Orphan => {}
             }
         }
         drop(view);
         sleep(&*core.host.clock, core.limits.idle / 10).await;
     }
     core.progress.strays.store(strays, Ordering::Relaxed);
-    remove_orphans(core, orphans).await
+    remove_orphans(core, orphans).await?;
+    Ok(next)
 }
 
 enum Judged {
@@ -150,19 +155,27 @@ fn is_over(view: &dyn KvView, origin: Origin) -> Result<bool> {
 }
 
 /// Removes those that do not wait in a dead row: a reader of an older state may still need them (O4).
-async fn remove_orphans(core: &Core, mut orphans: BTreeSet<ChunkId>) -> Result<u64> {
-    if orphans.is_empty() {
-        return Ok(0);
-    }
-    // Newer than the look that found them: what died in between stands in a row now.
-    let view = core.group.local()?;
-    removal::waiting(&*view, &mut |blob, part, attempt| {
-        let at = |sequence| ChunkId { blob, part, attempt, sequence };
-        let dead: Vec<ChunkId> = orphans.range(at(0)..=at(u32::MAX)).copied().collect();
-        dead.iter().for_each(|chunk| {
-            orphans.remove(chunk);
-        });
-    })?;
+async fn remove_orphans(core: &Core, mut orphans: BTreeSet<ChunkId>) -> Result<()> {
+    let mut after = None;
+    let view = loop {
+        if orphans.is_empty() {
+            return Ok(());
+        }
+        // Newer than the look that found them: what died in between stands in a row now.
+        let view = core.group.local()?;
+        after = removal::waiting(&*view, after.as_deref(), &mut |blob, part, attempt| {
+            let at = |sequence| ChunkId { blob, part, attempt, sequence };
+            let dead: Vec<ChunkId> = orphans.range(at(0)..=at(u32::MAX)).copied().collect();
+            dead.iter().for_each(|chunk| {
+                orphans.remove(chunk);
+            });
+        })?;
+        if after.is_none() {
+            break view;
+        }
+        drop(view);
+        sleep(&*core.host.clock, core.limits.idle / 10).await;
+    };
     let mut doomed = Vec::new();
     for chunk in orphans {
         if !query::names_attempt(&*view, chunk.blob, chunk.part, chunk.attempt)? {
@@ -175,7 +188,7 @@ async fn remove_orphans(core: &Core, mut orphans: BTreeSet<ChunkId>) -> Result<u
         probe("orphans_removed");
         tracing::info!(chunks = doomed.len(), "orphans of earlier gateway processes are removed");
     }
-    Ok(u64::try_from(doomed.len()).unwrap_or(u64::MAX))
+    Ok(())
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "shaped for map_err")]

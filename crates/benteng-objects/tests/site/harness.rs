@@ -66,10 +66,15 @@ impl Site {
 
     /// Forms the site by its first node.
     pub(crate) async fn form(&self) {
+        self.form_keeping(Duration::ZERO).await;
+    }
+
+    /// The same, with chunks that stay so long after their death.
+    pub(crate) async fn form_keeping(&self, removal_delay: Duration) {
         let new = NewSite {
             id: SiteId(uuid::Uuid::from_u128(1)),
             name: "uji".to_owned(),
-            removal_delay: 0,
+            removal_delay: removal_delay.as_micros().try_into().unwrap(),
             ca: Bytes::new(),
             node_name: "node-1".to_owned(),
             zone: "zone-1".to_owned(),
@@ -117,6 +122,9 @@ impl Site {
         options.peers = self.ports.iter().map(|(node, port)| (*node, port.address())).collect();
         options.limits.idle = Duration::from_millis(50);
         options.limits.sweep = Duration::from_secs(1);
+        options.limits.orphans = 100;
+        // Whatever else lies on this machine's disk.
+        options.limits.removal_hurry_percent = 100;
         options.limits.floor_renewal = Duration::from_secs(1);
         options.store_options.segment_bytes = 32 << 20;
         options.group_options = Box::new(|mut group| {

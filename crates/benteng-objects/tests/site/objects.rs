@@ -1,5 +1,7 @@
 //! Objects: put, get, range, list, delete, copy, conditions, checksums, through every node.
 
+use benteng_chunks::{ChunkHeader, NewChunk};
+use benteng_meta::ids::{BlobId, ChunkId, NodeId};
 use benteng_meta::query::Listed;
 use benteng_meta::{
     Checksum, ChecksumKind, Condition, DeleteKey, Described, Match, Rejection, SystemHeaders,
@@ -266,4 +268,31 @@ async fn o1_chunks_of_a_body_that_broke_off_are_removed_at_once() {
         objects.status().await.unwrap().nodes[0].report.clone().unwrap().chunks == 0
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn o1_an_orphan_goes_though_more_dead_chunks_wait_before_it_than_a_sweep_keeps_in_mind() {
+    // More than a page of dead rows, too.
+    const DEAD: usize = 250;
+    let mut site = Site::founder().await;
+    site.form_keeping(std::time::Duration::from_secs(24 * 3600)).await;
+    site.settled().await;
+    let objects = site.node(1).objects();
+    let bucket = objects.create_bucket("data", "ani").await.unwrap();
+    for _ in 0..=DEAD {
+        put(&objects, &bucket, "k", &block(1, 9_000)).await.unwrap();
+    }
+    let store = site.node(1).store();
+    let (like, _) = store.list(None, 1).unwrap()[0];
+    let ChunkHeader { origin, frame_bytes, frame_crcs, .. } = store.header(like).await.unwrap();
+    let id = ChunkId { blob: BlobId(uuid::Uuid::max()), ..like };
+    let bytes = vec![store.read(like, 0..1).await.unwrap()];
+    store.append(NewChunk { id, origin, frame_bytes, frame_crcs, bytes }).await.unwrap();
+    drop(objects);
+    site.stop(1).await;
+    site.start(NodeId(1)).await;
+
+    let store = site.node(1).store();
+    until("the removal of the orphan", async || store.stat(id).unwrap().is_none()).await;
+    assert_eq!(store.list(None, 1000).unwrap().len(), DEAD + 1, "O4: the dead wait their time");
 }
