@@ -7,6 +7,8 @@ from .load import Load
 
 SIZE_MIN, SIZE_MAX = 3, 5
 HEAL_MAX = 300.0
+# Seconds after which a drain is called off.
+REGRET_MAX = 4.0
 # How far a node's share of the placement groups may be off, of the mean.
 BALANCE = 0.10
 
@@ -48,6 +50,7 @@ def change(cluster, draw, wipe):
     size = len(cluster.nodes)
     if size < SIZE_MAX and (size <= SIZE_MIN or draw.random() < 0.5):
         return f"node {cluster.add()} added"
+    before = call_off(cluster, draw) if draw.random() < 0.5 else ""
     node = draw.choice(cluster.nodes)
     through = next(other for other in cluster.nodes if other != node)
     began = time.monotonic()
@@ -55,7 +58,18 @@ def change(cluster, draw, wipe):
     cluster.wait(f"node {node} is drained", HEAL_MAX, lambda: drained(cluster, node))
     cluster.wait(f"node {node} may be removed", HEAL_MAX, lambda: removed(cluster, through, node))
     cluster.forget(node)
-    return f"node {node} drained and removed in {time.monotonic() - began:.0f} s"
+    return f"{before}node {node} drained and removed in {time.monotonic() - began:.0f} s"
+
+
+def call_off(cluster, draw):
+    """Begins a drain and calls it off; half the time the site must be whole again before anything else happens."""
+    node, through = draw.sample(cluster.nodes, 2)
+    cluster.cli(through, "node", "drain", str(cluster.ids[node]))
+    time.sleep(draw.uniform(0, REGRET_MAX))
+    cluster.cli(through, "node", "undrain", str(cluster.ids[node]))
+    if draw.random() < 0.5:
+        cluster.wait(f"the site is whole after the drain of node {node} was called off", HEAL_MAX, cluster.whole)
+    return f"the drain of node {node} called off, "
 
 
 def removed(cluster, through, node):

@@ -44,6 +44,8 @@ pub(crate) struct Plan {
     pub(crate) replace_after: Option<Duration>,
     /// When a fourth node joins and another one is drained and removed, if that is so.
     pub(crate) drain_after: Option<Duration>,
+    /// Whether that drain is called off.
+    pub(crate) drain_called_off: bool,
     /// When the next node joins a small site.
     pub(crate) grow_after: Duration,
     /// The node whose disks rot, if one does: never a second one, and then none is replaced for another cause.
@@ -125,6 +127,7 @@ impl Plan {
             faults,
             replace_after,
             drain_after,
+            drain_called_off: drain_after.is_some() && rng.random_bool(0.5),
             grow_after: work.mul_f64(0.1),
             rot,
             scrub,
@@ -149,6 +152,7 @@ impl Plan {
             faults: Vec::new(),
             replace_after: None,
             drain_after: None,
+            drain_called_off: false,
             grow_after: Duration::MAX,
             rot: None,
             scrub: Duration::from_secs(14 * 24 * 3600),
@@ -166,7 +170,7 @@ mod tests {
     #[test]
     fn every_plan_knows_enough_faults_and_all_plans_together_know_all() {
         let mut known = BTreeSet::new();
-        let (mut replaced, mut rots, mut drained, mut grown) = (0, 0, 0, 0);
+        let (mut replaced, mut rots, mut drained, mut called_off, mut grown) = (0, 0, 0, 0, 0);
         for seed in 0..200 {
             let plan = Plan::draw(&mut crate::stream(seed, "plan"), Duration::from_secs(60));
             let kinds: BTreeSet<Fault> = plan.faults.iter().copied().collect();
@@ -176,6 +180,7 @@ mod tests {
             replaced += usize::from(plan.replace_after.is_some());
             rots += usize::from(plan.rot.is_some());
             drained += usize::from(plan.drain_after.is_some());
+            called_off += usize::from(plan.drain_called_off);
             grown += usize::from(plan.founders < 3);
             let spares = usize::from(plan.rot.is_some())
                 + usize::from(plan.replace_after.is_some())
@@ -186,6 +191,7 @@ mod tests {
         assert!((50..150).contains(&replaced), "{replaced}");
         assert!((30..100).contains(&rots), "{rots}");
         assert!((10..60).contains(&drained), "{drained}");
+        assert!((5..drained - 5).contains(&called_off), "{called_off} of {drained}");
         assert!((10..60).contains(&grown), "{grown}");
     }
 }

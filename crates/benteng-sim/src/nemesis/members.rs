@@ -1,5 +1,6 @@
 //! Nodes that come and go by an operator's hand while faults strike: a small site grows to three, or a fourth node
-//! joins, another one is drained, and removed when it holds nothing any more.
+//! joins, another one is drained, and removed when it holds nothing any more. Or that drain is called off: then all
+//! four stay, or any of them is drained.
 
 use std::time::Duration;
 
@@ -20,6 +21,8 @@ const SEATS: usize = 3;
 const GROWTH: Duration = Duration::from_secs(5);
 /// Between two looks, and two tries.
 const LOOK: Duration = Duration::from_millis(500);
+/// Longest time of a drain that is called off, and until the next one begins.
+const REGRET: Duration = Duration::from_secs(8);
 
 /// What came of a proposal.
 type Told = Ticket<Result<(), String>>;
@@ -34,6 +37,12 @@ enum Drain {
     Asking(u64, Told),
     /// It hands over what it holds.
     Draining(u64),
+    /// The same until then.
+    Regretted(u64, Duration),
+    /// The site is asked to keep it.
+    CallingOff(u64, Told),
+    /// Then any node is drained.
+    Again(Duration),
     /// The site is asked to remove it.
     Removing(u64, Told),
 }
@@ -43,6 +52,8 @@ pub(super) struct Members {
     jobs: Jobs,
     grow: Option<Duration>,
     drain: Drain,
+    /// Whether the next drain is called off.
+    regrets: bool,
     look: Duration,
 }
 
@@ -57,12 +68,13 @@ pub(super) struct Changed {
 
 impl Members {
     pub(super) fn new(jobs: Jobs) -> Members {
-        Members { jobs, grow: None, drain: Drain::None, look: Duration::ZERO }
+        Members { jobs, grow: None, drain: Drain::None, regrets: false, look: Duration::ZERO }
     }
 
     /// Work begins now.
     pub(super) fn begin(&mut self, now: Duration, plan: &Plan) {
         self.grow = (plan.founders < SEATS as u64).then(|| now + plan.grow_after);
+        self.regrets = plan.drain_called_off;
         self.drain = plan.drain_after.map_or(Drain::None, |after| Drain::Due(now + after));
     }
 
@@ -102,11 +114,29 @@ impl Members {
             Drain::Asking(drained, told) => match told.take() {
                 Some(Ok(())) => {
                     probes.note(&format!("{} is being drained", name(drained)));
-                    Drain::Draining(drained)
+                    if std::mem::take(&mut self.regrets) {
+                        Drain::Regretted(drained, now + REGRET.mul_f64(rng.random()))
+                    } else {
+                        Drain::Draining(drained)
+                    }
                 }
                 Some(Err(_)) => self.ask_to_drain(site, drained, rng),
                 None => Drain::Asking(drained, told),
             },
+            Drain::Regretted(drained, at) if at <= now => self.call_off(site, drained, rng),
+            Drain::CallingOff(drained, told) => match told.take() {
+                Some(Ok(())) => {
+                    probes.note(&format!("the drain of {} is called off", name(drained)));
+                    let again = now + REGRET.mul_f64(rng.random());
+                    if rng.random_bool(0.5) { Drain::Again(again) } else { Drain::None }
+                }
+                Some(Err(_)) => self.call_off(site, drained, rng),
+                None => Drain::CallingOff(drained, told),
+            },
+            Drain::Again(at) if at <= now => {
+                let members = site.members();
+                self.ask_to_drain(site, members[rng.random_range(0..members.len())], rng)
+            }
             Drain::Draining(drained) if is_drained(site, drained) => self.ask_to_remove(site, drained, rng),
             Drain::Removing(drained, told) => match told.take() {
                 Some(Ok(())) => {
@@ -127,6 +157,11 @@ impl Members {
     fn ask_to_drain(&self, site: &Site, drained: u64, rng: &mut SimRng) -> Drain {
         let command = Command::SetNodeState { node: NodeId(drained), state: NodeState::Draining };
         Drain::Asking(drained, self.propose(site, command, drained, rng))
+    }
+
+    fn call_off(&self, site: &Site, drained: u64, rng: &mut SimRng) -> Drain {
+        let command = Command::SetNodeState { node: NodeId(drained), state: NodeState::Active };
+        Drain::CallingOff(drained, self.propose(site, command, drained, rng))
     }
 
     fn ask_to_remove(&self, site: &Site, drained: u64, rng: &mut SimRng) -> Drain {
