@@ -16,16 +16,20 @@ class Garage:
     """As its own documentation sets up a cluster of three."""
 
     name = "garage"
-    promise = (f"Garage {VERSION}: 3 copies, fsync of metadata and data on (its default is off), quorum of 2, "
-               "no encryption at rest, last writer wins; clients spread over all nodes")
 
     def __init__(self) -> None:
         self.root = CACHE / "tools" / f"garage-{VERSION}"
-        self.garage = self.root / "bin" / "garage"
+        self.given = os.environ.get("BENTENG_GARAGE")
+        self.garage = Path(self.given).resolve() if self.given else self.root / "bin" / "garage"
+        which = f"of {self.garage}, not the pinned {VERSION}" if self.given else VERSION
+        self.promise = (f"Garage {which}: 3 copies, fsync of metadata and data on (its default is off), quorum of 2, "
+                        "no encryption at rest, last writer wins; clients spread over all nodes")
 
     def install(self) -> None:
         if self.garage.exists():
             return
+        if self.given:
+            raise SystemExit(f"{self.garage} is not there; unset BENTENG_GARAGE to have Garage {VERSION} built")
         print(f"building Garage {VERSION} into {self.root} (once, about 15 minutes on 2 cores)", file=sys.stderr)
         env = {**os.environ, "CARGO_TARGET_DIR": str(self.root / "target"), "CARGO_PROFILE_RELEASE_LTO": "false"}
         command = ["cargo", "install", "--quiet", "--locked", "garage", "--version", VERSION, "--root", self.root,
