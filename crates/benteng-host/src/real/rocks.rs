@@ -3,7 +3,9 @@
 //! writers when memtables fill faster than they are flushed: then, and for large ones, a thread
 //! writes, and another one flushes.
 
+mod chore; // a thread that takes turns while a store is open
 mod free; // the room of merged tables, given back at a pace
+mod pace; // merges as slow as keeps up
 mod verify; // every block from the device again; and what becomes of a damaged store
 
 use std::io;
@@ -12,11 +14,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBPinnableSlice, DBRawIterator, FlushOptions, Options,
-    ReadOptions, Snapshot, WriteBatch, WriteOptions,
+    BlockBasedOptions, Cache, DB, DBCompressionType, DBPinnableSlice, DBRawIterator, Env, FlushOptions,
+    Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
-use self::free::Freer;
+use self::chore::Chore;
+use self::pace::MergePace;
 use super::pool::{Pace, Pool};
 use crate::{Batch, Error, Fut, Kv, KvView, Op, Result, Step, Verified, Visit};
 
@@ -31,7 +34,9 @@ const SMALL_BYTES: usize = 128 << 10;
 const SMALL_OPS: usize = 256;
 /// Flushed tables that are merged at once, by the store's turn: each merge writes the next level anew, and filters keep
 /// reads off the rest.
-const TABLES_MERGED: [i32; 3] = [8, 7, 9];
+const TABLES_MERGED: [u8; 3] = [8, 7, 9];
+/// Flushed tables from which on RocksDB slows writers down.
+const TABLES_SLOWING: u8 = 20;
 /// Bytes of a table that a merge writes, and so of what is freed at once: syncs wait while a device discards it. Twice as
 /// many in each deeper level, which is merged more seldom, so that a large store has no more files than can be open.
 const TABLE_BYTES: u64 = 8 << 20;
@@ -40,11 +45,9 @@ const TABLE_BYTES: u64 = 8 << 20;
 /// blocks for a long scan, and asks the kernel to read ahead though the cache has them.
 const READ_AHEAD: usize = 32 << 10;
 
-/// Bytes a second that flushes and merges write together, at most. RocksDB takes a twentieth of it as long as that keeps
-/// up, and more by the second when it does not: a merge in one burst is what requests wait for.
-const MERGED_PER_SECOND: i64 = 384 << 20;
-/// Microseconds between two shares of it: in larger ones, syncs of the journal wait behind them.
-const SHARED_EVERY: i64 = 10_000;
+/// Threads that flush, and as many that merge. RocksDB has them once for the process: with fewer than there are stores,
+/// one store waits through the pauses of another.
+const BACKGROUND_THREADS: i32 = 4;
 
 /// Memory of a store; the rest of RocksDB's settings follows from what a node needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +68,12 @@ impl Default for RocksOptions {
     }
 }
 
+impl RocksOptions {
+    fn tables_merged(&self) -> u8 {
+        TABLES_MERGED[usize::try_from(self.turn % 3).unwrap_or(0)]
+    }
+}
+
 /// An open store. Dropping it writes what is queued, joins its threads and closes the
 /// database; snapshots keep the database (and its lock) open until they are dropped.
 pub struct RocksKv {
@@ -72,7 +81,7 @@ pub struct RocksKv {
     writer: Pool,
     flusher: Pool,
     verifier: Pool,
-    _freer: Freer,
+    _chores: [Chore; 2],
     db: Arc<DB>,
     object: Arc<str>,
     path: Arc<PathBuf>,
@@ -89,13 +98,18 @@ impl RocksKv {
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Arc<RocksKv>> {
         let object: Arc<str> = path.display().to_string().into();
         let condemned = verify::bury(path).map_err(|e| Error::new("remove damaged store", &object, e))?;
-        let db = DB::open(&database_options(options), path).map_err(|e| error("open store", &object, e))?;
+        let pace = MergePace::default();
+        let opened = database_options(options, pace.clone()).and_then(|options| DB::open(&options, path));
+        let db = Arc::new(opened.map_err(|e| error("open store", &object, e))?);
+        let no_thread = |e| Error::new("open store", &object, e);
+        let freeing = free::start(path).map_err(no_thread)?;
+        let pacing = pace.follow(db.clone(), options.tables_merged().into()).map_err(no_thread)?;
         Ok(Arc::new(RocksKv {
             writer: Pool::start("benteng-kv-write", 1, QUEUED_WRITES),
             flusher: Pool::start("benteng-kv-flush", 1, QUEUED_FLUSHES),
             verifier: Pool::start("benteng-kv-verify", 1, QUEUED_FLUSHES),
-            _freer: Freer::start(path).map_err(|e| Error::new("open store", &object, e))?,
-            db: Arc::new(db),
+            _chores: [freeing, pacing],
+            db,
             object,
             path: Arc::new(path.to_owned()),
             condemned,
@@ -103,7 +117,7 @@ impl RocksKv {
     }
 }
 
-fn database_options(memory: &RocksOptions) -> Options {
+fn database_options(memory: &RocksOptions, pace: MergePace) -> std::result::Result<Options, rocksdb::Error> {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
     table.set_block_size(16 << 10);
@@ -132,11 +146,15 @@ fn database_options(memory: &RocksOptions) -> Options {
     // Spreads write-back, so that a flush does not meet the journal's fsyncs as one burst.
     options.set_bytes_per_sync(512 << 10);
     options.set_max_background_jobs(2);
-    // Merges are paced by bytes, not by a low priority: once tables pile up, flushes and writers wait for them, and on a
-    // busy machine a thread of low priority hardly runs.
-    options.set_auto_tuned_ratelimiter(MERGED_PER_SECOND, SHARED_EVERY, 10);
-    let turn = usize::try_from(memory.turn % 3).unwrap_or(0);
-    options.set_level_zero_file_num_compaction_trigger(TABLES_MERGED[turn]);
+    let mut env = Env::new()?;
+    env.set_high_priority_background_threads(BACKGROUND_THREADS);
+    env.set_low_priority_background_threads(BACKGROUND_THREADS);
+    options.set_env(&env);
+    options.set_compaction_filter_factory(pace);
+    // With a filter RocksDB would write all tables anew each month, for it to see them.
+    options.set_periodic_compaction_seconds(0);
+    options.set_level_zero_file_num_compaction_trigger(memory.tables_merged().into());
+    options.set_level_zero_slowdown_writes_trigger(TABLES_SLOWING.into());
     options.set_target_file_size_base(TABLE_BYTES);
     options.set_target_file_size_multiplier(2);
     // Else whoever is the last to read merged tables removes them: a thread that serves requests.
@@ -145,7 +163,7 @@ fn database_options(memory: &RocksOptions) -> Options {
     // RocksDB's own text log.
     options.set_max_log_file_size(4 << 20);
     options.set_keep_log_file_num(4);
-    options
+    Ok(options)
 }
 
 /// RocksDB's error as one of the machine: the kinds that callers tell apart.

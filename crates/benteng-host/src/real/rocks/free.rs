@@ -10,9 +10,9 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
+
+use super::chore::Chore;
 
 /// Tables that are held at most, the newest: they are the next to be merged.
 const HELD_MAX: usize = 256;
@@ -23,32 +23,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 const REST: u32 = 9;
 const REST_MAX: Duration = Duration::from_millis(100);
 
-/// The thread that frees. Dropping it frees what is left, and joins it.
-pub(super) struct Freer {
-    running: Option<(Sender<()>, JoinHandle<()>)>,
-}
-
-impl Freer {
-    /// Watches over the store in `dir`. Errors: the machine gives no thread.
-    pub(super) fn start(dir: &Path) -> io::Result<Freer> {
-        let (stop, stopped) = channel();
-        let goes_on_after = move |pause| stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout);
-        let mut held = Held::new(dir);
-        let thread = thread::Builder::new()
-            .name("benteng-kv-free".to_owned())
-            .spawn(move || while goes_on_after(held.turn()) {})?;
-        Ok(Freer { running: Some((stop, thread)) })
-    }
-}
-
-impl Drop for Freer {
-    fn drop(&mut self) {
-        if let Some((stop, thread)) = self.running.take() {
-            drop(stop);
-            // If it has panicked the hook has said so, and its files are closed.
-            let _ = thread.join();
-        }
-    }
+/// Watches over the store in `dir`; what is left is freed when the chore is dropped. Errors: the machine gives no thread.
+pub(super) fn start(dir: &Path) -> io::Result<Chore> {
+    let mut held = Held::new(dir);
+    Chore::start("benteng-kv-free", move || held.turn())
 }
 
 /// Open tables, by their numbers.

@@ -1,0 +1,164 @@
+//! Merges write as slowly as keeps up; flushes are never held back.
+//!
+//! A merge in one burst is what requests wait for. But writers stop while a flush is late, and RocksDB's rate limiter
+//! holds both back alike: after one idle second it is at its slowest, and gains a twentieth a second. So the pauses are
+//! made in a compaction filter, which only merges pass through, and shrink at once when flushed tables pile up. Not by a
+//! low priority: on a busy machine such a thread hardly runs.
+//! Source: <https://github.com/facebook/rocksdb/wiki/Write-Stalls>, <https://github.com/facebook/rocksdb/wiki/Compaction-Filter>.
+
+use std::ffi::CStr;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rocksdb::compaction_filter::{CompactionFilter, Decision};
+use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
+use rocksdb::{DB, properties};
+
+use super::chore::Chore;
+
+/// Bytes that a merge keeps between two pauses: behind larger shares syncs of the journal wait.
+const SHARE: usize = 192 << 10;
+/// How long a share lasts while merges keep up: 19 MiB/s.
+const SHARE_LASTS: Duration = Duration::from_millis(10);
+/// With each so many tables of backlog a merge is twice as fast.
+const DOUBLED_EVERY: u64 = 3;
+/// From this backlog on there are no pauses.
+const UNPACED: u64 = 9;
+/// Between two looks at the backlog.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// The pace of one store's merges.
+#[derive(Clone, Default)]
+pub(super) struct MergePace {
+    /// Flushed tables beyond those at which a merge begins.
+    backlog: Arc<AtomicU64>,
+}
+
+impl MergePace {
+    /// Follows the backlog of `db`, which merges `merged` flushed tables at once. Errors: the machine gives no thread.
+    pub(super) fn follow(self, db: Arc<DB>, merged: u64) -> io::Result<Chore> {
+        let flushed = properties::num_files_at_level(0);
+        // A thread of its own: a merge that held the store could be the last to let go of it, and would wait for itself.
+        Chore::start("benteng-kv-pace", move || {
+            // When unsure, writers matter more than calm.
+            let tables = db.property_int_value(&flushed).ok().flatten().unwrap_or(u64::MAX);
+            self.backlog.store(tables.saturating_sub(merged), Ordering::Relaxed);
+            LOOK_EVERY
+        })
+    }
+
+    fn share_lasts(&self) -> Duration {
+        match self.backlog.load(Ordering::Relaxed) {
+            UNPACED.. => Duration::ZERO,
+            backlog => SHARE_LASTS / (1 << (backlog / DOUBLED_EVERY)),
+        }
+    }
+}
+
+impl CompactionFilterFactory for MergePace {
+    type Filter = Merge;
+
+    fn create(&mut self, _: CompactionFilterContext) -> Merge {
+        Merge { pace: self.clone(), kept: 0, since: Instant::now() }
+    }
+
+    fn name(&self) -> &CStr {
+        c"benteng-pace"
+    }
+}
+
+/// One merge. It keeps every row.
+pub(super) struct Merge {
+    pace: MergePace,
+    /// Bytes since the last pause, and when that ended.
+    kept: usize,
+    since: Instant,
+}
+
+impl Merge {
+    /// Counts `bytes`. Once a share is full: how long all since the last pause is to last.
+    fn count(&mut self, bytes: usize) -> Option<Duration> {
+        self.kept += bytes;
+        let shares = u32::try_from(self.kept / SHARE).unwrap_or(u32::MAX);
+        self.kept %= SHARE;
+        (shares > 0).then(|| self.pace.share_lasts() * shares)
+    }
+}
+
+impl CompactionFilter for Merge {
+    fn filter(&mut self, _level: u32, key: &[u8], value: &[u8]) -> Decision {
+        if let Some(lasts) = self.count(key.len() + value.len()) {
+            thread::sleep(lasts.saturating_sub(self.since.elapsed()));
+            self.since = Instant::now();
+        }
+        Decision::Keep
+    }
+
+    fn name(&self) -> &CStr {
+        c"benteng-pace"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{RocksOptions, TABLES_MERGED, TABLES_SLOWING, database_options};
+    use super::*;
+
+    fn merge(backlog: u64) -> Merge {
+        Merge { pace: MergePace { backlog: Arc::new(backlog.into()) }, kept: 0, since: Instant::now() }
+    }
+
+    #[test]
+    fn a_merge_pauses_once_a_share_and_longer_after_a_large_row() {
+        let mut merge = merge(0);
+        assert_eq!(merge.count(SHARE - 1), None);
+        assert_eq!(merge.count(2), Some(SHARE_LASTS));
+        assert_eq!(merge.count(SHARE - 2), None);
+        assert_eq!(merge.count(2 * SHARE + 1), Some(3 * SHARE_LASTS));
+    }
+
+    #[test]
+    fn pauses_shrink_with_the_backlog_and_end_before_writers_are_slowed() {
+        let lasts = |backlog| merge(backlog).count(SHARE).map(|lasts| lasts.as_micros());
+        assert_eq!([2, 3, 8, 9, u64::MAX].map(lasts), [10_000, 5_000, 2_500, 0, 0].map(Some));
+        for merged in TABLES_MERGED {
+            assert_eq!(lasts(u64::from(TABLES_SLOWING - 1 - merged)), Some(0));
+        }
+    }
+
+    #[test]
+    fn the_pace_follows_the_tables_of_a_store_and_its_merges_keep_every_row() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let pace = MergePace::default();
+        let mut options = database_options(&RocksOptions::default(), pace.clone()).expect("has threads");
+        options.set_disable_auto_compactions(true);
+        let db = Arc::new(DB::open(&options, dir.path()).expect("opens"));
+        let _following = pace.clone().follow(db.clone(), 8).expect("has a thread");
+        let becomes = |backlog| {
+            let is_seen = |_| {
+                thread::sleep(LOOK_EVERY / 4);
+                pace.backlog.load(Ordering::Relaxed) == backlog
+            };
+            assert!((0..1200).any(is_seen), "the backlog never became {backlog}");
+        };
+        for n in 0..12_u8 {
+            // In all tables, so that they overlap.
+            db.put("last", [n]).expect("writes");
+            db.put([n], vec![n; SHARE]).expect("writes");
+            db.flush().expect("flushes");
+        }
+        becomes(4);
+        db.compact_range::<&[u8], &[u8]>(None, None);
+        becomes(0);
+        for n in 0..12_u8 {
+            assert_eq!(db.get([n]).expect("reads"), Some(vec![n; SHARE]));
+        }
+        // What RocksDB says of its own settings. With a limiter, a replica that merged fell seconds behind the others.
+        let said = std::fs::read_to_string(dir.path().join("LOG")).expect("it keeps a log");
+        assert!(said.contains("Options.rate_limiter: (nil)"), "flushes are held back");
+        assert!(said.contains("Options.compaction_filter_factory: benteng-pace"), "merges are not paced");
+    }
+}
