@@ -11,6 +11,7 @@
 //! state (`benteng-meta`), sealing (`benteng-keys`).
 
 mod admit; // lets a chunk of a body into memory
+mod ahead; // pieces of a read before they are asked for
 mod api; // what a request says and what it gets
 mod authentic; // whether a copy is what its writer sealed
 mod body; // cuts a request body into chunks

@@ -4,18 +4,17 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Buffer, Mono, probe, sleep};
+use benteng_host::{Buffer, Fut, Mono, probe, sleep};
 use benteng_keys::{Dek, Opener, PartLayout, Piece};
 use benteng_meta::PartRow;
 use benteng_meta::ids::*;
 use bytes::Bytes;
-use futures::StreamExt;
-use futures::future::BoxFuture;
-use futures::stream::FuturesOrdered;
 
+use crate::ahead::Ahead;
 use crate::budget::Permit;
 use crate::copy::CopyError;
 use crate::core::Core;
@@ -38,7 +37,7 @@ pub(crate) struct Segment {
 pub(crate) enum Consumer {
     /// A copy. Nothing is read ahead: it takes room for writing between two pieces.
     Writer,
-    /// Other work of this node. One piece is read ahead while there is room to spare.
+    /// Other work of this node. Pieces are read ahead while there is room to spare.
     Node,
     /// A connection, in which a piece waits as long as the client likes. Read ahead as for the node; but pieces are
     /// counted until they are dropped, and while too many are out they are single frames (I7).
@@ -74,7 +73,7 @@ pub(crate) struct Reading {
     /// What is left of a piece that was split; it comes before `wants`.
     rest: Option<Want>,
     wants: Box<dyn Iterator<Item = Want> + Send>,
-    under_way: FuturesOrdered<BoxFuture<'static, Result<(Bytes, Permit)>>>,
+    ahead: Ahead<(Bytes, Permit)>,
     /// Fetched before the answer began.
     first: Option<Bytes>,
 }
@@ -109,7 +108,7 @@ impl Reading {
             consumer,
             rest: None,
             wants: Box::new(wants),
-            under_way: FuturesOrdered::new(),
+            ahead: Ahead::default(),
             first: None,
         })
     }
@@ -131,26 +130,36 @@ impl Reading {
         if self.core.host.clock.now() > self.expires {
             return Err(Error::Unavailable { why: "the transfer took longer than 12 h".to_owned() });
         }
-        if self.under_way.is_empty() {
+        let mut piece = if let Some(piece) = self.ahead.pop() {
+            piece
+        } else {
             let Some((want, share)) = self.want() else { return Ok(None) };
-            let bytes = want.piece.cipher.len();
-            let permit = self.core.reads.take(&*self.core.host.clock, bytes).await?;
-            self.start(want, permit, share);
-        }
-        if self.consumer != Consumer::Writer && self.under_way.len() < 2 {
-            // A full frame more is a fair guess of the next piece's size; the true one is taken.
-            let room = self.core.reads.take_spare(benteng_keys::PIECE_CIPHER_MAX);
-            if let Some(mut permit) = room
-                && let Some((want, share)) = self.want()
-            {
-                permit.shrink_to(want.piece.cipher.len());
-                self.start(want, permit, share);
-            }
-        }
-        match self.under_way.next().await {
-            Some(Ok((bytes, _permit))) => Ok(Some(bytes)),
-            Some(Err(e)) => Err(e),
-            None => Ok(None),
+            let permit = self.core.reads.take(&*self.core.host.clock, want.piece.cipher.len()).await?;
+            self.fetching(want, permit, share)
+        };
+        let (bytes, _permit) = if let Poll::Ready(there) = futures::poll!(&mut piece) {
+            self.ahead.narrow();
+            self.read_ahead();
+            there?
+        } else {
+            self.ahead.widen();
+            self.read_ahead();
+            piece.await?
+        };
+        Ok(Some(bytes))
+    }
+
+    /// Begins further pieces, while there is room to spare.
+    fn read_ahead(&mut self) {
+        // A full piece is a fair guess of the next one's size; the true one is taken.
+        while self.consumer != Consumer::Writer
+            && self.ahead.wants_more()
+            && let Some(mut permit) = self.core.reads.take_spare(benteng_keys::PIECE_CIPHER_MAX)
+            && let Some((want, share)) = self.want()
+        {
+            permit.shrink_to(want.piece.cipher.len());
+            let piece = self.fetching(want, permit, share);
+            self.ahead.begin(&*self.core.host.tasks, piece);
         }
     }
 
@@ -169,16 +178,17 @@ impl Reading {
         Some((want, share))
     }
 
-    fn start(&mut self, want: Want, permit: Permit, share: Option<Permit>) {
+    /// The plain bytes of a piece, with their room among the reads.
+    fn fetching(&self, want: Want, permit: Permit, share: Option<Permit>) -> Fut<Result<(Bytes, Permit)>> {
         let (core, reader) = (self.core.clone(), self.reader);
-        self.under_way.push_back(Box::pin(async move {
+        Box::pin(async move {
             let plain = fetch(&core, reader, &want).await?;
             let plain = match share {
                 Some(share) => Bytes::from_owner(Counted { plain, _share: share }),
                 None => plain,
             };
             Ok((plain, permit))
-        }));
+        })
     }
 
     /// The rest as a stream; after an error it ends.

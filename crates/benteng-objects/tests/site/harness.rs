@@ -15,7 +15,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 
 /// How long a test waits for what must come.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Nodes of one site; `nodes[i]` runs or is down.
 pub(crate) struct Site {
@@ -25,6 +25,8 @@ pub(crate) struct Site {
     nodes: BTreeMap<NodeId, Running>,
     /// Directory of each node: a replaced node gets another one.
     dirs: BTreeMap<NodeId, String>,
+    /// What a test wants otherwise, of each node.
+    adjust: fn(&mut NodeOptions),
 }
 
 /// A node on a runtime of its own, as openraft's runtime seam wants it (and as in production).
@@ -36,7 +38,12 @@ struct Running {
 impl Site {
     /// A formed, settled site of `n` nodes.
     pub(crate) async fn of(n: u64) -> Site {
-        let mut site = Site::founder().await;
+        Site::adjusted(n, |_| {}).await
+    }
+
+    /// The same, with options of the test's own.
+    pub(crate) async fn adjusted(n: u64, adjust: fn(&mut NodeOptions)) -> Site {
+        let mut site = Site::begun(adjust).await;
         site.form().await;
         for _ in 1..n {
             site.add(None).await;
@@ -47,6 +54,10 @@ impl Site {
 
     /// A first node that runs; its site is not formed yet.
     pub(crate) async fn founder() -> Site {
+        Site::begun(|_| {}).await
+    }
+
+    async fn begun(adjust: fn(&mut NodeOptions)) -> Site {
         // `RUST_LOG=debug` shows what nodes say; a second test in the process finds it set.
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).try_init();
@@ -58,6 +69,7 @@ impl Site {
             ports: BTreeMap::new(),
             nodes: BTreeMap::new(),
             dirs: BTreeMap::new(),
+            adjust,
         };
         site.ports.insert(NodeId(1), ReservedPort::any().unwrap());
         site.start(NodeId(1)).await;
@@ -131,6 +143,7 @@ impl Site {
             group.segment_bytes = 4 << 20;
             group
         });
+        (self.adjust)(&mut options);
         let node = Arc::new(runtime.spawn(Node::start(options)).await.unwrap().unwrap());
         self.nodes.insert(id, Running { node, runtime });
     }

@@ -1,5 +1,7 @@
 //! Clients on slow lines: more of them than a node has memory for.
 
+use std::time::Duration;
+
 use benteng_objects::*;
 use bytes::Bytes;
 use futures::future::join_all;
@@ -67,4 +69,27 @@ async fn i7_slow_downloads_hold_a_bounded_number_of_large_pieces() {
 
     drop(waiting);
     assert_eq!(download(None).await.body.next().await.unwrap().unwrap().len(), 1 << 20, "room came back");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i7_stalled_downloads_keep_no_place_on_the_link_to_a_peer() {
+    const CHUNK: u64 = 4 << 20;
+    // Of four nodes one lacks each chunk. No deadline shall lead a read around a link that is held.
+    let site = Site::adjusted(4, |options| {
+        options.rpc_limits.chunks_in_flight = 1;
+        options.limits.read_deadline = Duration::from_secs(3600);
+    })
+    .await;
+    let bucket = site.node(1).objects().create_bucket("data", "ani").await.unwrap();
+    let all = block(3, (4 << 20) + 1000);
+    put(&site.node(1).objects(), &bucket, "k", &all).await.unwrap();
+    for objects in site.all() {
+        // The second chunk is read ahead, and nobody asks for it.
+        let range = Some(AskedRange::Between(CHUNK - 1, CHUNK));
+        let options = GetOptions { range, ..GetOptions::default() };
+        let stalled = objects.download(&bucket, "k", options).await.unwrap();
+        let other = tokio::time::timeout(PATIENCE, get(&objects, &bucket, "k")).await;
+        assert!(other.expect("it does not wait for the stalled one").unwrap() == all);
+        assert_eq!(read(stalled).await.unwrap(), all[(4 << 20) - 1..=4 << 20]);
+    }
 }

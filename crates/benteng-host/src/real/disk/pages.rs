@@ -10,8 +10,8 @@ use crate::Buffer;
 
 /// Length and alignment of a page.
 pub(super) const PAGE_BYTES: usize = 2 << 20;
-/// Pages of one disk; a stream holds about four.
-pub(super) const PAGES_MAX: usize = 16;
+/// Pages of one disk; a fast stream holds up to eight.
+pub(super) const PAGES_MAX: usize = 24;
 
 /// The pages of one disk, made when they are first needed.
 #[derive(Clone, Default)]
