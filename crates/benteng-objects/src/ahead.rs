@@ -1,7 +1,6 @@
 //! The pieces of a read that are fetched before its reader asks for them (decision 0027).
 //!
-//! Each is a task. A future would stand still while its reader sends, or stalls: the device would have nothing to do
-//! meanwhile, and a call to a peer would keep its place on the link.
+//! Each is a task. A future would stand still while its reader sends, and the device would have nothing to do meanwhile.
 
 use std::collections::VecDeque;
 

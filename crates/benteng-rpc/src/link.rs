@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use benteng_host::{Clock, Mono, probe};
 use benteng_meta::ids::NodeId;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 pub(crate) use pump::{Reader, write_loop};
 
@@ -74,7 +74,7 @@ pub(crate) struct Link {
     /// The writer has something to do.
     queued: Notify,
     /// Places for calls under way.
-    places: Semaphore,
+    places: Arc<Semaphore>,
     /// When bytes last came in, in microseconds of the monotonic clock.
     heard: AtomicU64,
     /// When we last asked something, likewise.
@@ -91,12 +91,18 @@ struct State {
     /// How many of the queued are answers: those a peer can ask for without end.
     answers: usize,
     /// Ordered maps: they are walked when the link closes, and the simulator replays that.
-    calls: BTreeMap<u64, oneshot::Sender<std::result::Result<Reply, Refusal>>>,
+    calls: BTreeMap<u64, Call>,
     streams: BTreeMap<u64, Arc<Pipe>>,
     next_id: u64,
     /// When the unanswered ping was sent.
     pinged: Option<Mono>,
     closed: Option<String>,
+}
+
+/// A call that is not answered yet. Its place is here and not with the caller, who may take the reply much later.
+struct Call {
+    reply: oneshot::Sender<std::result::Result<Reply, Refusal>>,
+    _place: OwnedSemaphorePermit,
 }
 
 /// A call under way: gives up its place among the pending when dropped.
@@ -136,7 +142,7 @@ impl Link {
         let LinkParts { peer, lane, end, clock, counters, limits, health } = parts;
         let now = micros(clock.now());
         Arc::new(Link {
-            places: Semaphore::new(limits.in_flight(lane)),
+            places: Arc::new(Semaphore::new(limits.in_flight(lane))),
             state: Mutex::new(State { next_id: 1, ..State::default() }),
             queued: Notify::new(),
             heard: AtomicU64::new(now),
@@ -255,12 +261,16 @@ impl Link {
     }
 
     /// Waits for a place for one more call; `None` if the link closes first.
-    pub(crate) async fn place(&self) -> Option<tokio::sync::SemaphorePermit<'_>> {
-        self.places.acquire().await.ok()
+    pub(crate) async fn place(&self) -> Option<OwnedSemaphorePermit> {
+        self.places.clone().acquire_owned().await.ok()
     }
 
-    /// Queues a call. `None` if the link is closed: nothing was sent.
-    pub(crate) fn begin(self: &Arc<Self>, request: Request) -> std::result::Result<Pending, Request> {
+    /// Queues a call in its `place`. `Err` gives the request back if the link is closed: nothing was sent.
+    pub(crate) fn begin(
+        self: &Arc<Self>,
+        place: OwnedSemaphorePermit,
+        request: Request,
+    ) -> std::result::Result<Pending, Request> {
         self.used.store(micros(self.clock.now()), Ordering::Relaxed);
         let (tx, reply) = oneshot::channel();
         let mut state = self.state();
@@ -270,7 +280,7 @@ impl Link {
         // Ids and queue move under one lock, so the order of ids is the order on the wire.
         let id = state.next_id;
         state.next_id += 1;
-        state.calls.insert(id, tx);
+        state.calls.insert(id, Call { reply: tx, _place: place });
         state.queue.push_back((id, Message::Request(request)));
         drop(state);
         self.queued.notify_one();
@@ -336,7 +346,7 @@ impl Link {
                 // Nobody waits after a deadline or a drop: a late reply is nobody's.
                 let call = self.state().calls.remove(&id);
                 if let Some(call) = call {
-                    let _ = call.send(reply);
+                    let _ = call.reply.send(reply);
                 }
                 Ok(None)
             }

@@ -229,8 +229,8 @@ impl Rpc {
             let mut request = request;
             for _ in 0..TRIES {
                 let link = peer.link(&self.core, lane).await?;
-                let Some(_place) = link.place().await else { continue };
-                match link.begin(request) {
+                let Some(place) = link.place().await else { continue };
+                match link.begin(place, request) {
                     Ok(pending) => {
                         progress.sent = Some((link.clone(), pending.id));
                         return pending.reply().await;

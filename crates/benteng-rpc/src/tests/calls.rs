@@ -110,6 +110,16 @@ async fn i7_calls_under_way_are_bounded_and_the_next_one_waits() {
 }
 
 #[tokio::test]
+async fn i7_a_reply_that_nobody_takes_keeps_no_place() {
+    let pair = Pair::new(Limits { in_flight: 1, ..limits() }).await;
+    pair.echo().await.unwrap();
+    let mut stalled = Box::pin(pair.echo());
+    assert!(futures::poll!(&mut stalled).is_pending(), "it is sent");
+    pair.echo().await.expect("the one place is free again");
+    stalled.await.expect("its reply has waited");
+}
+
+#[tokio::test]
 async fn i7_a_server_refuses_more_than_twice_its_bound() {
     let pair = Pair::with(Limits { in_flight: 100, ..limits() }, Limits { in_flight: 2, ..limits() }).await;
     let calls = join_all((0..10).map(|_| pair.me.call(PEER, Lane::Unary, ask(method::GATE, &[]), SOON)));
