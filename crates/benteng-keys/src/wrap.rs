@@ -23,6 +23,8 @@ const WRAP_SALT: &[u8] = b"benteng/wrap/v1";
 const PART_INFO: &[u8] = b"benteng/part/v1";
 const INLINE_SALT: &[u8] = b"benteng/inline/v1";
 const INLINE_VERSION: u8 = 1;
+/// Bucket keys that are kept open under one KEK; then all go, and those that are asked for come back (I7).
+const OPENED_MAX: usize = 1024;
 
 /// A key under another key, with all that is needed to open it but the latter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,6 +162,26 @@ pub struct Kek {
     /// Its version, from 1.
     pub version: KekVersion,
     key: SecretBytes32,
+    /// Every request asks for its bucket's key. One is handed out only for the very bytes that it was opened from.
+    opened: RwLock<BTreeMap<BucketId, (WrappedKey, Box<BucketKey>)>>,
+}
+
+impl Kek {
+    fn open(&self, bucket: BucketId, wrapped: &WrappedKey) -> Result<BucketKey> {
+        if let Some((from, key)) = self.opened.read().unwrap_or_else(PoisonError::into_inner).get(&bucket)
+            && from == wrapped
+        {
+            return Ok(BucketKey::clone(key));
+        }
+        let key = BucketKey { key: unwrap(&self.key, &Owner::bucket(bucket, self.version), wrapped)? };
+        let mut opened = self.opened.write().unwrap_or_else(PoisonError::into_inner);
+        if opened.len() >= OPENED_MAX {
+            opened.clear();
+        }
+        // Behind a pointer: a map moves its values, and wipes nothing that they leave.
+        opened.insert(bucket, (wrapped.clone(), Box::new(key.clone())));
+        Ok(key)
+    }
 }
 
 /// The root key and the loaded KEK versions of an unsealed node. Shared; all methods take `&self`.
@@ -196,7 +218,7 @@ impl Keyring {
             Some(known) if !known.key.same_as(&key) => Err(Error::KekConflict { version }),
             Some(_) => Ok(()),
             None => {
-                keks.insert(version, Arc::new(Kek { version, key }));
+                keks.insert(version, Arc::new(Kek { version, key, opened: RwLock::default() }));
                 Ok(())
             }
         }
@@ -236,9 +258,7 @@ impl Keyring {
     ///
     /// Errors: `UnknownKek`; `Unwrap` if it is damaged or another bucket's; `Check`, `Version`.
     pub fn open_bucket_key(&self, bucket: BucketId, wrapped: &WrappedKey) -> Result<BucketKey> {
-        let kek = self.kek(wrapped.under)?;
-        let key = unwrap(&kek.key, &Owner::bucket(bucket, kek.version), wrapped)?;
-        Ok(BucketKey { key })
+        self.kek(wrapped.under)?.open(bucket, wrapped)
     }
 
     /// The same bucket key under KEK version `to`.
@@ -316,7 +336,8 @@ impl Dek {
     /// The nonce is an HMAC of the body (synthetic), so that even two bodies under one data
     /// key do not share one; equal bodies under one key look equal, which tells nothing new.
     pub fn seal_inline(&self, plain: &[u8]) -> Bytes {
-        let (cipher, mac) = self.inline_keys();
+        let mac = hkdf_secret(INLINE_SALT, self.key.expose(), &[b"nonce"]);
+        let mac = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, mac.expose());
         let digest = ring::hmac::sign(&mac, plain);
         let mut nonce = [0; NONCE];
         nonce.copy_from_slice(&digest.as_ref()[..NONCE]);
@@ -324,7 +345,7 @@ impl Dek {
         out.push(INLINE_VERSION);
         out.extend_from_slice(&nonce);
         out.extend_from_slice(plain);
-        let tag = cipher.seal(nonce, &self.inline_aad(), &mut out[1 + NONCE..]);
+        let tag = self.inline_cipher().seal(nonce, &self.inline_aad(), &mut out[1 + NONCE..]);
         out.extend_from_slice(&tag);
         out.into()
     }
@@ -343,16 +364,14 @@ impl Dek {
         }
         let (nonce, ciphertext) = rest.split_first_chunk::<NONCE>().ok_or(damaged.clone())?;
         let mut buffer = ciphertext.to_vec();
-        let (cipher, _) = self.inline_keys();
+        let cipher = self.inline_cipher();
         let len = cipher.open(*nonce, &self.inline_aad(), &mut buffer).map_err(|_| damaged)?.len();
         buffer.truncate(len);
         Ok(buffer.into())
     }
 
-    fn inline_keys(&self) -> (Cipher, ring::hmac::Key) {
-        let cipher = Cipher::new(&hkdf_secret(INLINE_SALT, self.key.expose(), &[b"aead"]));
-        let mac = hkdf_secret(INLINE_SALT, self.key.expose(), &[b"nonce"]);
-        (cipher, ring::hmac::Key::new(ring::hmac::HMAC_SHA256, mac.expose()))
+    fn inline_cipher(&self) -> Cipher {
+        Cipher::new(&hkdf_secret(INLINE_SALT, self.key.expose(), &[b"aead"]))
     }
 
     fn inline_aad(&self) -> [u8; 17] {

@@ -111,6 +111,30 @@ fn i4_every_flipped_bit_and_every_truncation_of_a_wrapped_key_is_refused() {
 }
 
 #[test]
+fn i4_a_bucket_key_that_is_kept_open_answers_for_no_other_bytes() {
+    let (ring, random) = (keyring(), SystemEntropy::new());
+    for _ in 0..2 {
+        let (key, wrapped) = ring.generate_bucket_key(V1, bucket(1), &random).unwrap();
+        for _ in 0..2 {
+            assert!(ring.open_bucket_key(bucket(1), &wrapped).unwrap().key.same_as(&key.key));
+        }
+        assert!(ring.open_bucket_key(bucket(2), &wrapped).is_err());
+        let damaged = WrappedKey { tag: [0; 16], ..wrapped };
+        assert!(ring.open_bucket_key(bucket(1), &damaged).is_err());
+    }
+}
+
+#[test]
+fn i7_few_bucket_keys_are_kept_open() {
+    let ring = keyring();
+    for n in 0..=OPENED_MAX as u128 {
+        let (_, wrapped) = ring.generate_bucket_key(V1, bucket(n), &Fixed(1)).unwrap();
+        ring.open_bucket_key(bucket(n), &wrapped).unwrap();
+        assert!((1..=OPENED_MAX).contains(&ring.kek(V1).unwrap().opened.read().unwrap().len()));
+    }
+}
+
+#[test]
 fn wrapped_key_v1_is_golden() {
     let kek = SecretBytes32::new([1; 32]);
     let wrapped =
