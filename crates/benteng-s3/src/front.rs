@@ -22,7 +22,7 @@ use crate::checksum;
 use crate::condition::Conditions;
 use crate::fault::{self, fault, internal};
 use crate::names::{self, Hosts};
-use crate::sign::{self, Keys};
+use crate::sign::{self, Keys, SigningKeys};
 use crate::xml;
 
 /// Largest XML body: 1000 keys of 1024 bytes, each byte written as `&#x1F;`, fit.
@@ -51,6 +51,7 @@ pub(crate) const TAKEN: [&str; 11] = [
 pub(crate) struct Front {
     service: S3Service,
     keys: Arc<dyn Keys>,
+    signing: SigningKeys,
     hosts: Hosts,
     host: Host,
     idle: Duration,
@@ -71,7 +72,8 @@ impl Front {
         idle: Duration,
         scheme: &'static str,
     ) -> Front {
-        Front { service, keys, hosts, host, idle, scheme, xml: Semaphore::new(XML_BUDGET_KIB) }
+        let (signing, xml) = (SigningKeys::default(), Semaphore::new(XML_BUDGET_KIB));
+        Front { service, keys, signing, hosts, host, idle, scheme, xml }
     }
 
     /// Answers a request; its connection counts as used until the answer is sent. Never fails: what goes wrong
@@ -107,7 +109,8 @@ impl Front {
         let query = parts.uri.query().unwrap_or_default().to_owned();
         let pairs = names::query_pairs(&query)?;
         let now = self.host.clock.wall();
-        let verified = sign::verify(&parts, &pairs, bucket.as_deref(), self.keys.as_ref(), now).await?;
+        let verified =
+            sign::verify(&parts, &pairs, bucket.as_deref(), self.keys.as_ref(), &self.signing, now).await?;
         note.principal(&verified.who.name);
         let anonymous = verified.who.is_anonymous();
         promote(&pairs, &mut parts.headers);

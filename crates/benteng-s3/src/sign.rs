@@ -6,6 +6,7 @@
 //! Source: AWS "Signature Version 4 signing process", "Signing and authenticating REST requests" (V2).
 
 mod canonical; // what is signed, byte for byte
+mod derived; // signing keys, made once a day
 mod v2; // presigned URLs of Signature Version 2
 mod v4; // Signature Version 4
 
@@ -16,6 +17,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::fault::{self, fault, invalid};
 
+pub(crate) use derived::SigningKeys;
 pub(crate) use v4::ChunkSigner;
 #[cfg(debug_assertions)]
 pub(crate) use v4::signature_of;
@@ -69,6 +71,7 @@ pub(crate) async fn verify(
     pairs: &[(String, String, &str)],
     bucket: Option<&str>,
     keys: &dyn Keys,
+    signing: &SigningKeys,
     now: Wall,
 ) -> S3Result<Verified> {
     let asked = Asked { parts, pairs, bucket };
@@ -90,7 +93,7 @@ pub(crate) async fn verify(
     }
     let seconds = now.0.div_euclid(1_000_000);
     if by_v4 {
-        return v4::by_query(&asked, keys, seconds).await;
+        return v4::by_query(&asked, keys, signing, seconds).await;
     }
     if by_v2 {
         return v2::by_query(&asked, keys, seconds).await;
@@ -98,7 +101,7 @@ pub(crate) async fn verify(
     match header {
         None => Ok(Verified { who: Principal::anonymous(), payload: v4::unsigned_payload(&asked)? }),
         Some(text) if text.starts_with("AWS4-HMAC-SHA256") => {
-            v4::by_header(&asked, text, keys, seconds).await
+            v4::by_header(&asked, text, keys, signing, seconds).await
         }
         Some(text) if text.starts_with("AWS ") => Err(fault(
             S3ErrorCode::InvalidRequest,

@@ -29,7 +29,8 @@ impl Keys for Unguessable {
 fn verdict(parts: &Parts, keys: &dyn Keys) -> Option<Principal> {
     let query = parts.uri.query().unwrap_or_default().to_owned();
     let pairs = names::query_pairs(&query).ok()?;
-    let run = sign::verify(parts, &pairs, None, keys, Wall(NOW * 1_000_000));
+    let signing = sign::SigningKeys::default();
+    let run = sign::verify(parts, &pairs, None, keys, &signing, Wall(NOW * 1_000_000));
     futures::executor::block_on(run).ok().map(|verified| verified.who)
 }
 

@@ -1,6 +1,7 @@
 //! Signatures of AWS's documentation hold here; anything that is not what was signed does not.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use benteng_identity::Role;
 use http::Request;
@@ -26,7 +27,9 @@ impl Keys for OneKey {
 fn verdict(request: Request<()>, now: i64) -> Result<String, String> {
     let (parts, ()) = request.into_parts();
     let pairs = crate::names::query_pairs(parts.uri.query().unwrap_or_default()).expect("the query decodes");
-    let run = verify(&parts, &pairs, None, &OneKey, Wall(now * 1_000_000));
+    // One for all cases, as at a door: what is refused comes after what was accepted.
+    static SIGNING: LazyLock<SigningKeys> = LazyLock::new(SigningKeys::default);
+    let run = verify(&parts, &pairs, None, &OneKey, &SIGNING, Wall(now * 1_000_000));
     match futures::executor::block_on(run) {
         Ok(verified) => Ok(verified.who.name),
         Err(e) => Err(e.code().as_str().to_owned()),

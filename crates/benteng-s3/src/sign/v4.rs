@@ -6,7 +6,7 @@ use time::{Date, Month, OffsetDateTime, PrimitiveDateTime, Time};
 use zeroize::Zeroizing;
 
 use super::canonical::{self, Reading};
-use super::{Asked, Keys, Payload, SKEW_SECONDS, Verified, expired, find, mismatch};
+use super::{Asked, Keys, Payload, SKEW_SECONDS, SigningKeys, Verified, expired, find, mismatch};
 use crate::fault::{fault, invalid};
 use crate::names;
 
@@ -55,6 +55,7 @@ pub(super) async fn by_header(
     asked: &Asked<'_>,
     text: &str,
     keys: &dyn Keys,
+    signing: &SigningKeys,
     now: i64,
 ) -> S3Result<Verified> {
     let malformed = || {
@@ -102,11 +103,17 @@ pub(super) async fn by_header(
         fault(S3ErrorCode::InvalidRequest, "Missing required header for this request: x-amz-content-sha256")
     })?;
     let pairs: Vec<(&str, &str)> = asked.pairs.iter().map(|(n, v, _)| (n.as_str(), v.as_str())).collect();
-    check(asked, &Claim { scope, signed, signature, date: &date, payload, pairs: &pairs }, keys).await
+    check(asked, &Claim { scope, signed, signature, date: &date, payload, pairs: &pairs }, keys, signing)
+        .await
 }
 
 /// The signature by query: a presigned URL.
-pub(super) async fn by_query(asked: &Asked<'_>, keys: &dyn Keys, now: i64) -> S3Result<Verified> {
+pub(super) async fn by_query(
+    asked: &Asked<'_>,
+    keys: &dyn Keys,
+    signing: &SigningKeys,
+    now: i64,
+) -> S3Result<Verified> {
     let broken = |what: &str| fault(S3ErrorCode::AuthorizationQueryParametersError, what.to_owned());
     let need = |name: &'static str| {
         asked.query(name).ok_or_else(|| {
@@ -152,7 +159,7 @@ pub(super) async fn by_query(asked: &Asked<'_>, keys: &dyn Keys, now: i64) -> S3
         .filter(|(name, _, _)| name != "X-Amz-Signature")
         .map(|(n, v, _)| (n.as_str(), v.as_str()))
         .collect();
-    check(asked, &Claim { scope, signed, signature, date, payload, pairs: &pairs }, keys).await
+    check(asked, &Claim { scope, signed, signature, date, payload, pairs: &pairs }, keys, signing).await
 }
 
 /// What a client claims to have signed.
@@ -165,14 +172,21 @@ struct Claim<'a> {
     pairs: &'a [(&'a str, &'a str)],
 }
 
-async fn check(asked: &Asked<'_>, claim: &Claim<'_>, keys: &dyn Keys) -> S3Result<Verified> {
+async fn check(
+    asked: &Asked<'_>,
+    claim: &Claim<'_>,
+    keys: &dyn Keys,
+    signing: &SigningKeys,
+) -> S3Result<Verified> {
     let mut signed: Vec<String> = claim.signed.split(';').map(str::to_ascii_lowercase).collect();
     signed.sort_unstable();
     all_signed(asked, &signed)?;
     let found = find(keys, claim.scope.key).await?;
-    let key = claim.scope.signing_key(found.secret.expose());
     let given = hex::decode(claim.signature).map_err(|_| mismatch())?;
     let scope = claim.scope.text();
+    let kept = signing.get(claim.scope.key, &found.secret, &scope);
+    let is_new = kept.is_none();
+    let key = kept.unwrap_or_else(|| claim.scope.signing_key(found.secret.expose()));
     let holds = Reading::ALL.into_iter().any(|reading| {
         let Some(request) = canonical::request(asked.parts, claim.pairs, &signed, claim.payload, reading)
         else {
@@ -184,6 +198,9 @@ async fn check(asked: &Asked<'_>, claim: &Claim<'_>, keys: &dyn Keys) -> S3Resul
     });
     if !holds {
         return Err(mismatch());
+    }
+    if is_new {
+        signing.keep(claim.scope.key, found.secret, &scope, &key);
     }
     let seed = ChunkSigner { key, date: claim.date.to_owned(), scope, previous: claim.signature.to_owned() };
     Ok(Verified { who: found.who, payload: payload(claim.payload, Some(seed))? })
