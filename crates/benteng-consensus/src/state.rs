@@ -3,6 +3,7 @@
 
 mod hot; // rows that everybody asks for, kept in memory
 mod rows; // what readers see
+pub(crate) mod salts; // one for each life of a process (K1)
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -29,8 +30,6 @@ const PURPOSE: &str = "state";
 const ROWS: u8 = b's';
 /// First byte of rows that are this node's own: group, name.
 const OWN: u8 = b'l';
-/// First byte of salts: number.
-const SALT: u8 = b'n';
 /// Rows that are copied as one batch.
 const COPY_ROWS: usize = 1000;
 
@@ -81,11 +80,6 @@ struct Installs {
     kept: BTreeSet<u32>,
 }
 
-/// Where the salt of this number stands.
-pub(crate) fn salt_key(number: u32) -> Bytes {
-    [&[SALT][..], &number.to_be_bytes()].concat().into()
-}
-
 pub(crate) fn own_key(group: GroupId, name: &str) -> Bytes {
     let mut key = BytesMut::new();
     key.put_u8(OWN);
@@ -102,33 +96,6 @@ pub(crate) fn rows_prefix(group: GroupId, installation: u32) -> Bytes {
     key.freeze()
 }
 
-/// Draws the salt of this process and makes it durable before its first use (K1).
-async fn draw_salt(
-    host: &Host,
-    kv: &Arc<dyn Kv>,
-    opener: &ValueOpener,
-) -> benteng_host::Result<(u32, [u8; 32])> {
-    let mut next = 1;
-    kv.scan(&[SALT], &[SALT + 1], &mut |key, value| {
-        if let (Some(number), Ok(salt)) = (key.last_chunk::<4>(), <&[u8; 32]>::try_from(value)) {
-            let number = u32::from_be_bytes(*number);
-            opener.add(number, salt);
-            next = next.max(number + 1);
-        }
-        Visit::Continue(())
-    })?;
-    let mut salt = benteng_host::random_array(&*host.random);
-    if planted(Bug::ValueSaltReused) {
-        salt = [1; 32];
-    }
-    let mut batch = Batch::default();
-    batch.put(salt_key(next), salt.to_vec());
-    kv.write(batch).await?;
-    kv.flush().await?;
-    opener.add(next, &salt);
-    Ok((next, salt))
-}
-
 impl State {
     /// Opens the group's state; finishes or drops what a crashed installation left behind.
     pub(crate) async fn open(
@@ -140,7 +107,7 @@ impl State {
     ) -> crate::Result<State> {
         let opener = Arc::new(ValueOpener::new(root, store, PURPOSE));
         let broken = |e: benteng_host::Error| crate::Error::State(e.into());
-        let (number, salt) = draw_salt(host, &kv, &opener).await.map_err(broken)?;
+        let (number, salt) = salts::draw(host, &kv, &opener).await.map_err(broken)?;
         let sealer = ValueSealer::new(root, store, PURPOSE, number, salt);
         let state = State {
             kv,

@@ -34,7 +34,7 @@ fn own_rows_and_keys_are_written_as_ever() {
     let keys = [
         ("rows", state::rows_prefix(group, installation).to_vec()),
         ("applied", state::own_key(group, "applied").to_vec()),
-        ("salt", state::salt_key(0x0506).to_vec()),
+        ("salt", state::salts::salt_key(0x0506).to_vec()),
     ];
     let keys: Vec<_> = keys.into_iter().map(|(name, key)| (name.to_owned(), key)).collect();
     hold("own_key", 1, &keys, &|_, bytes| Ok(bytes.to_vec()));
