@@ -165,7 +165,7 @@ def read_answer(reader, method):
     while (line := reader.readline().decode("latin-1").strip()) != "":
         name, _, value = line.partition(":")
         headers[name.lower()] = value.strip()
-    if status == 100 or status == 304 or method == "HEAD":
+    if status in (100, 204, 304) or method == "HEAD":
         return Answer(status, headers, b"")
     if "content-length" in headers:
         length = int(headers["content-length"])

@@ -45,6 +45,10 @@ pub(crate) async fn resolve(core: &Core, name: &str) -> Result<Bucket> {
         return Ok(bucket(name, row));
     }
     // It may have been created through another node a moment ago.
+    current(core, name).await
+}
+
+pub(crate) async fn current(core: &Core, name: &str) -> Result<Bucket> {
     let row = query::bucket(&*core.group.read().await?, name)?;
     Ok(bucket(name, row.ok_or(Rejection::NoSuchBucket)?))
 }
@@ -81,9 +85,9 @@ pub(crate) async fn create(core: &Core, name: &str, owner: &str) -> Result<Bucke
     }
 }
 
-pub(crate) async fn delete(core: &Core, name: &str) -> Result<()> {
+pub(crate) async fn delete(core: &Core, bucket: &Bucket) -> Result<()> {
     let view = core.group.read().await?;
-    let row = query::bucket(&*view, name)?.ok_or(Rejection::NoSuchBucket)?;
+    let row = row(&*view, bucket)?;
     let usage: UsageRow = query::get(&*view, &key::usage(row.id))?.unwrap_or_default();
     // Nothing is aborted for a deletion that cannot be.
     if usage.objects > 0 {
@@ -104,7 +108,7 @@ pub(crate) async fn delete(core: &Core, name: &str) -> Result<()> {
             break;
         }
     }
-    core.group.propose(Command::DeleteBucket { name: name.to_owned() }, None).await?;
+    core.group.propose(Command::DeleteBucket { name: bucket.name.clone() }, None).await?;
     Ok(())
 }
 

@@ -39,10 +39,16 @@ impl Objects {
         self.core.gateway.origin()
     }
 
-    /// Resolves a bucket: the local replica first, a read index on a miss.
+    /// Resolves a bucket: the local replica first, a read index on a miss. It may be one that was deleted a moment ago;
+    /// whatever is then done with it answers `NoSuchBucket`.
     /// Errors: `Rejected(NoSuchBucket)`, `Unavailable` without a quorum.
     pub async fn bucket(&self, name: &str) -> Result<Bucket> {
         bucket::resolve(&self.core, name).await
+    }
+
+    /// The bucket that has this name now (I2). Errors: as [`Objects::bucket`].
+    pub async fn current_bucket(&self, name: &str) -> Result<Bucket> {
+        bucket::current(&self.core, name).await
     }
 
     /// At most `limit` buckets whose name starts with `prefix`, in order of name from behind `after` on (I2).
@@ -59,8 +65,8 @@ impl Objects {
 
     /// Deletes an empty bucket; uploads under way in it are aborted first.
     /// Errors: `Rejected(NoSuchBucket | BucketNotEmpty)`, `Unavailable`, `Unknown`.
-    pub async fn delete_bucket(&self, name: &str) -> Result<()> {
-        bucket::delete(&self.core, name).await
+    pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<()> {
+        bucket::delete(&self.core, bucket).await
     }
 
     /// Exact counters of a bucket: objects, and their bytes as clients stored them.

@@ -13,8 +13,8 @@ pub(crate) use uploads::listed_parts;
 use std::sync::Arc;
 
 use benteng_identity::{Action, Resource, authorize};
-use benteng_meta::ETag;
-use benteng_objects::{Bucket, Objects};
+use benteng_meta::{ETag, Rejection};
+use benteng_objects::{Bucket, Error, Objects};
 use http::HeaderMap;
 use s3s::dto::{self, Owner};
 use s3s::{S3ErrorCode, S3Result};
@@ -31,27 +31,64 @@ pub(crate) struct Ops {
 }
 
 impl Ops {
-    /// Resolves a bucket for an action on it.
+    /// Resolves a bucket for an action on it, at a read index (I2).
     ///
     /// A caller that could not even do it on a bucket of its own is denied before anything is
     /// looked up. `NoSuchBucket` is answered to whoever may ask at all, as AWS does: names are
     /// shared by all anyway.
     async fn bucket(&self, call: &Call, action: Action, name: &str) -> S3Result<Bucket> {
         authorize(&call.who, action, Resource::Bucket { name, owner: &call.who.name }).map_err(denied)?;
-        let bucket = self.objects.bucket(name).await.map_err(fault::objects)?;
-        authorize(&call.who, action, Resource::Bucket { name, owner: &bucket.owner }).map_err(denied)?;
-        expect_owner(call, "x-amz-expected-bucket-owner", &bucket)?;
-        Ok(bucket)
+        admit(call, action, self.objects.current_bucket(name).await.map_err(fault::objects)?)
     }
 
     /// As [`Ops::bucket`], for an action on one object.
     async fn object(&self, call: &Call, action: Action, name: &str, key: &str) -> S3Result<Bucket> {
-        let bucket = self.bucket(call, action, name).await?;
-        check_key(key)?;
-        let on = Resource::Object { bucket: name, owner: &bucket.owner, key };
-        authorize(&call.who, action, on).map_err(denied)?;
-        Ok(bucket)
+        admit_to_key(call, action, self.bucket(call, action, name).await?, key)
     }
+
+    /// As [`Ops::bucket`], but as this replica knows it: a round less for the operations that come by the thousand.
+    /// Each holds the bucket's id against the current state itself, and its result goes through [`Ops::confirmed`].
+    async fn known_bucket(&self, call: &Call, action: Action, name: &str) -> S3Result<Bucket> {
+        authorize(&call.who, action, Resource::Bucket { name, owner: &call.who.name }).map_err(denied)?;
+        match admit(call, action, self.objects.bucket(name).await.map_err(fault::objects)?) {
+            Ok(bucket) => Ok(bucket),
+            // The name may be the caller's by now.
+            Err(_) => Box::pin(self.bucket(call, action, name)).await,
+        }
+    }
+
+    /// As [`Ops::known_bucket`], for an action on one object.
+    async fn known_object(&self, call: &Call, action: Action, name: &str, key: &str) -> S3Result<Bucket> {
+        admit_to_key(call, action, self.known_bucket(call, action, name).await?, key)
+    }
+
+    /// What came of work in a `known` bucket. That it is gone is said only if no other has its name (I2); else nothing
+    /// was done, and the client is asked to come again: a body is read by then.
+    async fn confirmed<T>(&self, known: &Bucket, done: Result<T, Error>) -> Result<T, Error> {
+        if !matches!(done, Err(Error::Rejected(Rejection::NoSuchBucket))) {
+            return done;
+        }
+        Box::pin(self.objects.current_bucket(&known.name)).await?;
+        Err(Error::Unavailable {
+            why: format!("bucket {} was deleted and created again just now", known.name),
+        })
+    }
+}
+
+/// The bucket, if the caller may do this in it.
+fn admit(call: &Call, action: Action, bucket: Bucket) -> S3Result<Bucket> {
+    authorize(&call.who, action, Resource::Bucket { name: &bucket.name, owner: &bucket.owner })
+        .map_err(denied)?;
+    expect_owner(call, "x-amz-expected-bucket-owner", &bucket)?;
+    Ok(bucket)
+}
+
+/// The bucket, if the caller may do this to one of its keys.
+fn admit_to_key(call: &Call, action: Action, bucket: Bucket, key: &str) -> S3Result<Bucket> {
+    check_key(key)?;
+    let on = Resource::Object { bucket: &bucket.name, owner: &bucket.owner, key };
+    authorize(&call.who, action, on).map_err(denied)?;
+    Ok(bucket)
 }
 
 fn expect_owner(call: &Call, header: &str, bucket: &Bucket) -> S3Result<()> {

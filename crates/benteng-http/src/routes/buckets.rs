@@ -107,7 +107,7 @@ async fn show_bucket(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<BucketInfo>, ApiError> {
-    let bucket = objects.bucket(&name).await?;
+    let bucket = objects.current_bucket(&name).await?;
     caller.may(Action::HeadBucket, on(&bucket))?;
     let usage = objects.usage(&bucket).await?;
     Ok(Json(BucketInfo { objects: Some(usage.objects), bytes: Some(usage.bytes), ..bucket_info(bucket) }))
@@ -118,9 +118,9 @@ async fn delete_bucket(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let bucket = objects.bucket(&name).await?;
+    let bucket = objects.current_bucket(&name).await?;
     caller.may(Action::DeleteBucket, on(&bucket))?;
-    objects.delete_bucket(&name).await?;
+    objects.delete_bucket(&bucket).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -130,7 +130,7 @@ async fn list_objects(
     Path(name): Path<String>,
     Query(query): Query<ListQuery>,
 ) -> Result<Json<Page<ObjectLine>>, ApiError> {
-    let bucket = objects.bucket(&name).await?;
+    let bucket = objects.current_bucket(&name).await?;
     caller.may(Action::ListObjects, on(&bucket))?;
     let options = ListOptions {
         prefix: query.prefix,
@@ -162,7 +162,7 @@ async fn stat_object(
     Path(name): Path<String>,
     Query(KeyQuery { key }): Query<KeyQuery>,
 ) -> Result<Json<ObjectInfo>, ApiError> {
-    let bucket = objects.bucket(&name).await?;
+    let bucket = objects.current_bucket(&name).await?;
     caller.may(Action::GetObject, on_object(&bucket, &key))?;
     let got = objects.head(&bucket, &key, GetOptions::default()).await?;
     Ok(Json(ObjectInfo {
@@ -182,7 +182,7 @@ async fn get_object(
     Path(name): Path<String>,
     Query(KeyQuery { key }): Query<KeyQuery>,
 ) -> Result<Response, ApiError> {
-    let bucket = objects.bucket(&name).await?;
+    let bucket = objects.current_bucket(&name).await?;
     caller.may(Action::GetObject, on_object(&bucket, &key))?;
     Ok(object_response(objects.download(&bucket, &key, GetOptions::default()).await?))
 }
@@ -221,7 +221,7 @@ async fn put_object(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<PutAnswer>, ApiError> {
-    let bucket = objects.bucket(&name).await?;
+    let bucket = objects.current_bucket(&name).await?;
     caller.may(Action::PutObject, on_object(&bucket, &key))?;
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned);
     let length = match text(header::CONTENT_LENGTH) {
@@ -265,7 +265,7 @@ async fn delete_object(
     Path(name): Path<String>,
     Query(KeyQuery { key }): Query<KeyQuery>,
 ) -> Result<StatusCode, ApiError> {
-    let bucket = objects.bucket(&name).await?;
+    let bucket = objects.current_bucket(&name).await?;
     caller.may(Action::DeleteObject, on_object(&bucket, &key))?;
     let outcomes = objects.delete(&bucket, vec![DeleteKey { key, if_match: None }]).await?;
     for outcome in outcomes {

@@ -92,14 +92,14 @@ async fn buckets(objects: &Objects) {
     );
     let bad = objects.create_bucket("No", "ani").await.err();
     assert!(matches!(bad, Some(Error::Rejected(Rejection::InvalidBucketName(_)))));
-    objects.create_bucket("two", "ani").await.unwrap();
+    let two = objects.create_bucket("two", "ani").await.unwrap();
     let page = objects.buckets("", None, 1).await.unwrap();
     assert_eq!((page.lines.len(), page.more), (1, true));
     let page = objects.buckets("", Some("one"), 10).await.unwrap();
     assert_eq!((page.lines[0].name.as_str(), page.more), ("two", false));
     put(objects, &made, "k", &Bytes::from_static(b"x")).await.unwrap();
     objects.create_upload(&made, "u", "ani", UploadOptions::default()).await.unwrap();
-    let full = objects.delete_bucket("one").await.err();
+    let full = objects.delete_bucket(&made).await.err();
     assert!(matches!(full, Some(Error::Rejected(Rejection::BucketNotEmpty))));
     assert_eq!(
         objects.list_uploads(&made, "", None, 10).await.unwrap().lines.len(),
@@ -107,16 +107,18 @@ async fn buckets(objects: &Objects) {
         "nothing was aborted"
     );
     objects.delete(&made, vec![DeleteKey { key: "k".into(), if_match: None }]).await.unwrap();
-    objects.delete_bucket("one").await.unwrap();
-    let gone = objects.bucket("one").await.err();
+    objects.delete_bucket(&made).await.unwrap();
+    let gone = objects.current_bucket("one").await.err();
     assert!(matches!(gone, Some(Error::Rejected(Rejection::NoSuchBucket))));
     let again = objects.create_bucket("one", "ani").await.unwrap();
     assert_ne!(again.id, made.id);
     // The old bucket is not the new one.
     let old = put(objects, &made, "k", &Bytes::from_static(b"x")).await.err();
     assert!(matches!(old, Some(Error::Rejected(Rejection::NoSuchBucket))), "{old:?}");
-    objects.delete_bucket("one").await.unwrap();
-    objects.delete_bucket("two").await.unwrap();
+    let old = objects.delete_bucket(&made).await.err();
+    assert!(matches!(old, Some(Error::Rejected(Rejection::NoSuchBucket))), "{old:?}");
+    objects.delete_bucket(&again).await.unwrap();
+    objects.delete_bucket(&two).await.unwrap();
 }
 
 async fn listings(objects: &Objects, bucket: &Bucket) {

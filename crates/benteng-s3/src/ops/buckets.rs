@@ -61,8 +61,8 @@ impl Ops {
         req: S3Request<DeleteBucketInput>,
     ) -> S3Result<S3Response<DeleteBucketOutput>> {
         let call = Call::of(&req, "DeleteBucket", Some(&req.input.bucket))?;
-        self.bucket(&call, Action::DeleteBucket, &req.input.bucket).await?;
-        self.objects.delete_bucket(&req.input.bucket).await.map_err(fault::objects)?;
+        let bucket = self.bucket(&call, Action::DeleteBucket, &req.input.bucket).await?;
+        self.objects.delete_bucket(&bucket).await.map_err(fault::objects)?;
         Ok(S3Response::new(DeleteBucketOutput {}))
     }
 

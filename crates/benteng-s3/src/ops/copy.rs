@@ -173,7 +173,7 @@ impl Ops {
         use benteng_identity::{Resource, authorize};
         let own = Resource::Bucket { name, owner: &call.who.name };
         authorize(&call.who, Action::GetObject, own).map_err(fault::denied)?;
-        let bucket = self.objects.bucket(name).await.map_err(fault::objects)?;
+        let bucket = self.objects.current_bucket(name).await.map_err(fault::objects)?;
         let on = Resource::Object { bucket: name, owner: &bucket.owner, key };
         authorize(&call.who, Action::GetObject, on).map_err(fault::denied)?;
         expect_owner(call, "x-amz-source-expected-bucket-owner", &bucket)?;

@@ -110,14 +110,11 @@ impl Ops {
         encode: bool,
         owners: bool,
     ) -> S3Result<Found> {
-        let bucket = self.bucket(call, Action::ListObjects, bucket).await?;
+        let bucket = self.known_bucket(call, Action::ListObjects, bucket).await?;
         let owner = owners.then(|| bucket.owner.clone());
         let print = move |page| print(&page, encode, owner.as_deref());
-        let (found, lines) = match options.limit {
-            // Nothing was asked for; whether more would follow does not matter to anyone.
-            0 => print(Page { lines: Vec::new(), more: false }),
-            _ => self.objects.list_as(&bucket, options, print).await.map_err(fault::objects)?,
-        };
+        let listed = self.objects.list_as(&bucket, options, print).await;
+        let (found, lines) = self.confirmed(&bucket, listed).await.map_err(fault::objects)?;
         call.answer_lines(lines.into_bytes());
         Ok(found)
     }

@@ -21,13 +21,14 @@ impl Ops {
     pub(crate) async fn put(&self, req: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
         let call = Call::of(&req, "PutObject", Some(&req.input.bucket))?;
         let input = req.input;
-        let bucket = self.object(&call, Action::PutObject, &input.bucket, &input.key).await?;
+        let bucket = self.known_object(&call, Action::PutObject, &input.bucket, &input.key).await?;
         check_wishes(&call.headers)?;
         let described = described::take(&call.headers, input.metadata, input.tagging.as_ref())?;
         let (mut options, body) = call.body()?;
         options.described = described;
         options.condition = call.conditions.read.tags.clone();
-        let done = self.objects.put(&bucket, &input.key, options, body).await.map_err(fault::objects)?;
+        let done = self.objects.put(&bucket, &input.key, options, body).await;
+        let done = self.confirmed(&bucket, done).await.map_err(fault::objects)?;
         let mut out = PutObjectOutput {
             e_tag: Some(etag(&done.etag)),
             checksum_type: done.checksum.as_ref().map(|sum| checksum::type_name(sum.composite.is_some())),
@@ -42,10 +43,10 @@ impl Ops {
         let call = Call::of(&req, "GetObject", Some(&req.input.bucket))?;
         let input = req.input;
         check_version(input.version_id.as_deref())?;
-        let bucket = self.object(&call, Action::GetObject, &input.bucket, &input.key).await?;
+        let bucket = self.known_object(&call, Action::GetObject, &input.bucket, &input.key).await?;
         let options = read_options(&call, input.part_number)?;
         let got = self.objects.download(&bucket, &input.key, options).await;
-        let got = got.map_err(|e| hide_missing(&call, &bucket, e))?;
+        let got = self.confirmed(&bucket, got).await.map_err(|e| hide_missing(&call, &bucket, e))?;
         let mut headers = HeaderMap::new();
         let wants_sum = input.checksum_mode.is_some_and(|mode| mode.as_str() == ChecksumMode::ENABLED);
         describe(&got, wants_sum, &mut headers);
@@ -70,10 +71,10 @@ impl Ops {
         let call = Call::of(&req, "HeadObject", Some(&req.input.bucket))?;
         let input = req.input;
         check_version(input.version_id.as_deref())?;
-        let bucket = self.object(&call, Action::GetObject, &input.bucket, &input.key).await?;
+        let bucket = self.known_object(&call, Action::GetObject, &input.bucket, &input.key).await?;
         let options = read_options(&call, input.part_number)?;
         let got = self.objects.head(&bucket, &input.key, options).await;
-        let got = got.map_err(|e| hide_missing(&call, &bucket, e))?;
+        let got = self.confirmed(&bucket, got).await.map_err(|e| hide_missing(&call, &bucket, e))?;
         let mut headers = HeaderMap::new();
         let wants_sum = input.checksum_mode.is_some_and(|mode| mode.as_str() == ChecksumMode::ENABLED);
         describe(&got, wants_sum, &mut headers);
@@ -107,11 +108,11 @@ impl Ops {
                 return Err(fault(S3ErrorCode::NotImplemented, message));
             }
         }
-        let bucket = self.object(&call, Action::DeleteObject, &input.bucket, &input.key).await?;
+        let bucket = self.known_object(&call, Action::DeleteObject, &input.bucket, &input.key).await?;
         let if_match = call.conditions.read.tags.if_match.clone();
         let key = DeleteKey { key: input.key, if_match };
         let deleted = tables::delete(&self.objects, &*self.tables, &bucket, vec![key]).await;
-        match deleted.map_err(fault::objects)?.into_iter().next() {
+        match self.confirmed(&bucket, deleted).await.map_err(fault::objects)?.into_iter().next() {
             Some(Err(rejection)) => Err(fault::rejected(&rejection)),
             Some(Ok(())) | None => Ok(S3Response::new(DeleteObjectOutput::default())),
         }
