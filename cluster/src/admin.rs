@@ -50,7 +50,8 @@ impl Admin for NodeAdmin {
     }
 
     async fn doctor(&self) -> Result<DoctorReport, ApiError> {
-        Ok(doctor::report(&self.status().await?))
+        let own = self.group.state_bears_damage().then(|| doctor::damaged_state(self.me));
+        Ok(doctor::report(&self.status().await?, own))
     }
 
     async fn nodes(&self) -> Result<Vec<NodeStatus>, ApiError> {

@@ -249,7 +249,7 @@ fn open_kv(config: &Config, dir: &Path, me: NodeId) -> Result<Arc<RocksKv>> {
     };
     let path = dir.join("kv");
     RocksKv::open(&path, &options).with_context(|| {
-        format!("the node's state in {} does not open; if it is damaged, remove it: it is rebuilt from the log and the peers", path.display())
+        format!("the node's state in {} does not open; if it is damaged, move it aside: it is rebuilt from the log and the peers, if there are any", path.display())
     })
 }
 

@@ -72,6 +72,14 @@ groups:
         annotations:
           summary: "Copies whose checksums are right do not authenticate"
           runbook: ops/runbooks/damage.md
+      - alert: BentengStateDamaged
+        expr: >-
+          benteng_kv_bears_damage > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "The state of node {{ $labels.instance }} is damaged, and no other node votes"
+          runbook: ops/runbooks/damage.md
       - alert: BentengScrubLate
         expr: >-
           benteng_objects_scrub_finished_seconds_ago > 15 * 86400

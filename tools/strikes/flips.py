@@ -19,7 +19,7 @@ SHARES = (6, 2, 2)
 HEAL_MAX = 180.0
 OBJECTS = 400
 # What a node says that must be mended by a person, and what that person does.
-REMEDIES = {"remove it": "kv", "join --replace": "all"}
+REMEDIES = {"move it aside": "kv", "join --replace": "all"}
 
 Flip = collections.namedtuple("Flip", "kind path at bit wrong")
 

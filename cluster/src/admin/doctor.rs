@@ -1,6 +1,7 @@
 //! Checks of the site, each with what to do about what it found.
 
 use benteng_http::api::{DoctorReport, Finding, Health, Level, NodeStatus, SiteStatus};
+use benteng_meta::ids::NodeId;
 
 use super::status::exposure;
 use crate::output::duration;
@@ -18,8 +19,8 @@ const CLOCK_SECONDS_FAR: u64 = 24 * 3600;
 /// Certificates that we issue never come so near to their end.
 const CERTIFICATE_SECONDS_LOW: i64 = 14 * 24 * 3600;
 
-/// One finding per check, the worst first.
-pub(super) fn report(status: &SiteStatus) -> DoctorReport {
+/// One finding per check, the worst first. `own`: what only the answering node knows.
+pub(super) fn report(status: &SiteStatus, own: Option<Finding>) -> DoctorReport {
     let mut findings = vec![
         quorum(status),
         redundancy(status),
@@ -30,7 +31,7 @@ pub(super) fn report(status: &SiteStatus) -> DoctorReport {
         clocks(status),
         certificates(status),
     ];
-    findings.extend(status.nodes.iter().filter_map(disk));
+    findings.extend(status.nodes.iter().filter_map(disk).chain(own));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let well = findings.iter().all(|finding| finding.level != Level::Problem);
     DoctorReport { well, findings }
@@ -206,6 +207,13 @@ fn damage(status: &SiteStatus) -> Finding {
     finding(Level::Warning, "damage", format!("damaged chunks: {}", damaged.join(", ")), advice)
 }
 
+/// The state of the only voter is damaged, and kept (decision 0028).
+pub(super) fn damaged_state(node: NodeId) -> Finding {
+    let message = format!("the state of node {node} is damaged: what it cannot read is an error");
+    let advice = "stop all writers now, then see \"A state that cannot be read\" in docs/operations.md";
+    finding(Level::Problem, "state", message, advice)
+}
+
 /// The disk of a node that answers.
 fn disk(node: &NodeStatus) -> Option<Finding> {
     let disk = node.disk?;
@@ -296,7 +304,7 @@ mod tests {
         let check = |change: fn(&mut SiteStatus), expected: Option<(&str, Level)>| {
             let mut status = site();
             change(&mut status);
-            let report = report(&status);
+            let report = report(&status, None);
             let worst = report.findings.first().expect("some check always runs");
             match expected {
                 None => assert_eq!(worst.level, Level::Ok, "{report:?}"),

@@ -1,7 +1,11 @@
-//! What whoever reads the state met (S6): from then on it answers nobody.
+//! What whoever reads the state met (S6): from then on it answers nobody, unless it may be the only copy.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+
+/// What an operator does about a state that is kept though it cannot be read.
+pub(crate) const ONLY_COPY: &str = "it is kept, since this node alone votes and no other may have it; \
+    see \"A state that cannot be read\" in docs/operations.md";
 
 /// Damage of one state. Clones share it.
 #[derive(Clone, Debug, Default)]

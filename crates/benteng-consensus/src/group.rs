@@ -213,7 +213,7 @@ impl Group {
         let (mut log, opened) = LogStore::open(&host, dir, store.0, &log_options, cipher)
             .await
             .map_err(|e| Error::Stopped(e.to_string()))?;
-        let state = State::open(&host, kv, &root, store, group).await?;
+        let state = State::open(&host, kv, &root, store, group, me, &options.peers).await?;
         if let Checked::StateLost(why) = check::check(&mut log, &opened, &state.standing()).await? {
             let of = (group, epoch);
             restore::from_peers(&host, &rpc, &options.peers, of, &state, &mut log, why).await?;

@@ -13,6 +13,7 @@ use openraft::type_config::alias::SnapshotOf;
 use tokio::sync::{Mutex, watch};
 
 use crate::clock::SiteClock;
+use crate::damage::ONLY_COPY;
 use crate::log::LogStore;
 use crate::state::{Rows, Standing, State};
 use crate::types::{Applied, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, Types};
@@ -96,10 +97,23 @@ impl Machine {
     /// The state cannot be read: no replica may answer from it. Forget it and stop; the next
     /// start rebuilds it from log and peers (S6).
     async fn broken(&self, e: &(dyn std::fmt::Display + Sync)) -> io::Error {
+        if self.state.may_be_the_only_copy() {
+            match self.host.fate.abort(&format!("S6: the state cannot be read: {e}; {ONLY_COPY}")).await {}
+        }
         let why = format!("S6: the state cannot be read: {e}; it is dropped and rebuilt at the next start");
         if let Err(e) = self.state.forget().await {
             tracing::error!(error = %e, "the damaged state could not be dropped");
         }
+        match self.host.fate.abort(&why).await {}
+    }
+
+    /// A command or a row is authentic and does not decode. That is no damage, and every replica of this release meets
+    /// it alike: if they dropped their states, nobody would have one (decision 0028).
+    async fn not_understood(&self, what: &str, why: &str) -> io::Error {
+        let why = format!(
+            "S6: this release cannot decode a {what} ({why}); the state is kept: \
+             start the node with the newest release that has run at this site"
+        );
         match self.host.fate.abort(&why).await {}
     }
 
@@ -125,7 +139,10 @@ impl Machine {
         let live = self.state.live();
         let (changes, answers, clock) = match apply_all(&live, &batch, &mut standing) {
             Ok(done) => done,
-            Err(e) => return Err(self.broken(&e).await),
+            Err(benteng_meta::Error::Decode { what, why }) => {
+                return Err(self.not_understood(what, &why).await);
+            }
+            Err(e @ benteng_meta::Error::Store(_)) => return Err(self.broken(&e).await),
         };
         assert_eq!(standing.last, Some(last), "I6: the last entry of a batch is the last applied");
         if let Err(e) = self.state.commit(changes, standing).await {
@@ -181,7 +198,7 @@ fn apply_all(
     Ok((tx.into_batch(), answers, clock))
 }
 
-/// The command in an entry, if it holds one. Gateways decode what they are about to propose, so this fails on damage or a
+/// The command in an entry, if it holds one. Gateways decode what they are about to propose, so this fails on a
 /// newer version only.
 fn command(entry: &Entry) -> benteng_meta::Result<Option<Envelope>> {
     let EntryPayload::Normal(proposal) = &entry.payload else { return Ok(None) };

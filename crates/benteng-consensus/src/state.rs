@@ -58,6 +58,7 @@ pub(crate) struct Standing {
 pub(crate) struct State {
     kv: Arc<dyn Kv>,
     group: GroupId,
+    me: NodeId,
     sealer: ValueSealer,
     opener: Arc<ValueOpener>,
     /// The installation whose rows count.
@@ -98,12 +99,15 @@ pub(crate) fn rows_prefix(group: GroupId, installation: u32) -> Bytes {
 
 impl State {
     /// Opens the group's state; finishes or drops what a crashed installation left behind.
+    /// `peers`: who may give node `me` another, if this one does not say how far it goes.
     pub(crate) async fn open(
         host: &Host,
         kv: Arc<dyn Kv>,
         root: &RootKey,
         store: StoreId,
         group: GroupId,
+        me: NodeId,
+        peers: &[NodeId],
     ) -> crate::Result<State> {
         let opener = Arc::new(ValueOpener::new(root, store, PURPOSE));
         let broken = |e: benteng_host::Error| crate::Error::State(e.into());
@@ -112,6 +116,7 @@ impl State {
         let state = State {
             kv,
             group,
+            me,
             sealer,
             opener,
             installation: AtomicU32::new(0),
@@ -120,11 +125,12 @@ impl State {
             damage: Damage::default(),
             hot: Arc::default(),
         };
-        let applied = match state.own::<AppliedRow>("applied") {
-            Err(crate::Error::State(benteng_meta::Error::Decode { why, .. })) => {
+        let sealed = state.kv.get(&own_key(group, "applied")).map_err(broken)?;
+        let applied = match sealed.map(|sealed| state.open_applied(&sealed)).transpose() {
+            Err(why) if state.damage.is_met() && peers.iter().any(|peer| *peer != me) => {
                 // Whatever the rows are, nobody can tell how far they go: log and peers have it all (S5, S6).
                 tracing::error!(
-                    why,
+                    %why,
                     "the state cannot be read; it is dropped and rebuilt from log and peers"
                 );
                 state.forget().await.map_err(broken)?;
@@ -146,16 +152,6 @@ impl State {
         }
         state.drop_others().await.map_err(broken)?;
         Ok(state)
-    }
-
-    fn own<T: Versioned>(&self, name: &str) -> crate::Result<Option<T>> {
-        let key = own_key(self.group, name);
-        let Some(sealed) = self.kv.get(&key).map_err(benteng_meta::Error::from)? else { return Ok(None) };
-        let plain = self
-            .opener
-            .open(&key, &sealed)
-            .map_err(|e| benteng_meta::Error::Decode { what: T::WHAT, why: e.to_string() })?;
-        Ok(Some(codec::decode(&plain)?))
     }
 
     fn installs(&self) -> MutexGuard<'_, Installs> {
@@ -197,9 +193,22 @@ impl State {
         Rows { view, prefix, opener: self.opener.clone(), damage: self.damage.clone(), hot }
     }
 
-    /// Whether somebody met a row that does not open: this state answers nobody any more (S6).
+    /// Whether somebody met a row that does not open: this state answers nobody any more (S6). The only copy goes on,
+    /// and each such row is an error for whoever asks for it.
     pub(crate) fn is_damaged(&self) -> bool {
-        self.damage.is_met()
+        self.damage.is_met() && !self.may_be_the_only_copy()
+    }
+
+    /// Whether somebody met damage, and the state goes on all the same.
+    pub(crate) fn bears_damage(&self) -> bool {
+        self.damage.is_met() && self.may_be_the_only_copy()
+    }
+
+    /// Whether this node alone votes: then its state is never dropped (decision 0028). Learners do not count, since
+    /// one that has just joined has nothing yet, and the snapshot for it is what meets the damage.
+    pub(crate) fn may_be_the_only_copy(&self) -> bool {
+        let standing = self.standing.read().unwrap_or_else(PoisonError::into_inner);
+        standing.membership.voter_ids().eq([self.me])
     }
 
     /// Reads a part of the store again, from the device (I4). Errors: damage is `InvalidData`.
@@ -207,7 +216,7 @@ impl State {
         self.kv.verify(after, budget).await
     }
 
-    /// The store beneath fails its own checksums: nobody reads it any more, and [`State::forget`] drops all of it.
+    /// The store beneath fails its own checksums: see [`State::is_damaged`]; [`State::forget`] drops all of it.
     pub(crate) fn store_is_damaged(&self) {
         self.damage.meet_store();
     }

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests drive the real machine")]
 
 mod forms; // golden files of messages, records and rows
+mod kept; // a state that nobody could give back is never dropped
 mod suite; // openraft's storage suite, also with a reopening between every two calls
 mod trio; // three groups that can be stopped, wiped and started
 

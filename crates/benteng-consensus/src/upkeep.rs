@@ -87,6 +87,7 @@ fn report(group: &Inner) {
     let (damaged, mended) = group.log.damage();
     gauge("benteng_raft_log_segments_damaged", damaged);
     gauge("benteng_raft_log_segments_mended", mended);
+    gauge("benteng_kv_bears_damage", u64::from(group.state.bears_damage()));
     gauge("benteng_kv_given_up", group.state.given_up());
 }
 

@@ -51,8 +51,9 @@ impl Place {
 
     async fn machine(&self) -> Machine {
         let kv = RocksKv::open(&self.dir.join("kv"), &RocksOptions::default()).expect("RocksDB opens");
-        let state =
-            State::open(&self.host, kv, &self.root, STORE, GroupId::MAIN).await.expect("the state opens");
+        let state = State::open(&self.host, kv, &self.root, STORE, GroupId::MAIN, NodeId(1), &[])
+            .await
+            .expect("the state opens");
         Machine::new(self.host.clone(), Arc::new(state), None).expect("the state is readable")
     }
 }

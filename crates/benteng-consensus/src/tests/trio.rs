@@ -1,12 +1,13 @@
 //! Three groups in one process that can be stopped, killed, wiped and started.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use benteng_host::real::{self, ReservedPort, RocksKv, RocksOptions};
-use benteng_host::{Batch, Fut, Host, Kv};
+use benteng_host::{Batch, Fate, Fut, Host, Kv, KvView, Visit};
 use benteng_keys::RootKey;
 use benteng_meta::ids::*;
 use benteng_meta::{Answer, Command, Doors, NodeRow, NodeState, SiteRow};
@@ -38,6 +39,17 @@ impl Service for Late {
     }
 }
 
+/// Why a node would have ended its process; whoever said so stands still.
+#[derive(Default)]
+struct LastWords(OnceLock<String>);
+
+impl Fate for LastWords {
+    fn abort(&self, why: &str) -> Fut<Infallible> {
+        self.0.get_or_init(|| why.to_owned());
+        Box::pin(std::future::pending())
+    }
+}
+
 /// A running node: openraft finds its host by the runtime, so each has one of its own.
 struct Running {
     group: Group,
@@ -56,6 +68,8 @@ pub(super) struct Trio {
     _ports: [ReservedPort; 3],
     nodes: BTreeMap<u64, Running>,
     log_keep: u64,
+    /// Of the nodes that are expected to end; any other ends the test.
+    last_words: BTreeMap<u64, Arc<LastWords>>,
 }
 
 /// Waits for a condition, half a minute at most.
@@ -80,7 +94,15 @@ impl Trio {
         let addresses = (1..).map(NodeId).zip(ports.iter().map(ReservedPort::address)).collect();
         let root = Arc::new(RootKey::generate(&real::SystemEntropy::new()));
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut trio = Trio { dir, root, addresses, _ports: ports, nodes: BTreeMap::new(), log_keep };
+        let mut trio = Trio {
+            dir,
+            root,
+            addresses,
+            _ports: ports,
+            nodes: BTreeMap::new(),
+            log_keep,
+            last_words: BTreeMap::new(),
+        };
         for node in 1..=3 {
             trio.start(node).await;
         }
@@ -150,8 +172,9 @@ impl Trio {
             .expect("a runtime");
         let dir = self.node_dir(node);
         let (root, addresses, log_keep) = (self.root.clone(), self.addresses.clone(), self.log_keep);
-        let started =
-            runtime.spawn(async move { open(node, dir, root, addresses, (log_keep, peers, alone)).await });
+        let fate = self.last_words.get(&node).cloned();
+        let started = runtime
+            .spawn(async move { open(node, dir, root, addresses, (log_keep, peers, alone), fate).await });
         match started.await.expect("starting does not panic") {
             Ok((group, (history, born), rpc, server)) => {
                 let running = Running { group, history, born, _rpc: rpc, _server: server, runtime };
@@ -163,6 +186,18 @@ impl Trio {
                 Err(e)
             }
         }
+    }
+
+    /// From its next start on the node may end by itself.
+    pub(super) fn may_end(&mut self, node: u64) {
+        self.last_words.insert(node, Arc::default());
+    }
+
+    /// Waits until it does; returns why.
+    pub(super) async fn ending(&self, node: u64) -> String {
+        let said = &self.last_words[&node].0;
+        until("the node ends", || async { said.get().is_some() }).await;
+        said.wait().clone()
     }
 
     /// A clean stop.
@@ -204,14 +239,35 @@ impl Trio {
 
     /// Writes garbage in the place of the row that says how far the state goes.
     pub(super) async fn spoil_state(&self, node: u64) {
-        let dir = self.node_dir(node).join("kv");
-        let spoil = || async {
-            let Ok(kv) = RocksKv::open(&dir, &RocksOptions::default()) else { return false };
-            let mut batch = Batch::default();
-            batch.put([&[b'l'][..], &0_u32.to_be_bytes(), b"applied"].concat(), vec![7; 64]);
-            kv.write(batch).await.is_ok() && kv.flush().await.is_ok()
+        self.spoil_row(node, b"applied").await;
+    }
+
+    /// Writes garbage in the place of the row whose key ends so.
+    pub(super) async fn spoil_row(&self, node: u64, end: &[u8]) {
+        let mut batch = Batch::default();
+        batch.put(self.stored_key(node, end).await.expect("the row is there"), vec![7; 64]);
+        let kv = self.store(node).await;
+        kv.write(batch).await.expect("written");
+        kv.flush().await.expect("flushed");
+    }
+
+    /// The key that ends so, on the disk of a node that does not run.
+    pub(super) async fn stored_key(&self, node: u64, end: &[u8]) -> Option<Bytes> {
+        let mut found = None;
+        let each = &mut |key: &[u8], _: &[u8]| {
+            if key.ends_with(end) {
+                found = Some(Bytes::copy_from_slice(key));
+            }
+            Visit::Continue(())
         };
-        until("the state is spoiled", spoil).await;
+        self.store(node).await.scan(&[], &[], each).expect("readable");
+        found
+    }
+
+    async fn store(&self, node: u64) -> Arc<RocksKv> {
+        let open = || RocksKv::open(&self.node_dir(node).join("kv"), &RocksOptions::default());
+        until("the store is free", || async { open().is_ok() }).await;
+        open().expect("it opened just now")
     }
 
     pub(super) fn lose_log(&self, node: u64) {
@@ -236,8 +292,12 @@ async fn open(
     root: Arc<RootKey>,
     addresses: BTreeMap<NodeId, String>,
     (log_keep, peers, alone): (u64, Vec<NodeId>, Option<String>),
+    fate: Option<Arc<LastWords>>,
 ) -> crate::Result<(Group, (bool, View), Arc<Rpc>, Server)> {
-    let host: Host = real::host();
+    let mut host: Host = real::host();
+    if let Some(fate) = fate {
+        host.fate = fate;
+    }
     host.disk.create_dir_all(&dir).await.expect("a directory");
     let late = Arc::new(Late::default());
     let rpc = Rpc::new(

@@ -23,6 +23,8 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i4_rot_beside_the_chunks_is_found_and_mended", &[Bug::ScrubBlind], rot_beside_the_chunks)
         .with(scrubbing),
     Scenario::new("i4_rot_in_a_row_that_nobody_reads", &[Bug::ScrubBlind], rot_in_a_row).with(scrubbing),
+    Scenario::new("s6_rot_in_a_row_of_the_only_node", &[], rot_at_the_only_voter).with(|| few(1)),
+    Scenario::new("s6_rot_in_a_row_beside_a_learner", &[], rot_at_the_only_voter).with(|| few(2)),
     Scenario::new("i4_copies_that_only_authentication_tells", &[], copies_that_only_authentication_tells),
     Scenario::new("i4_a_chunk_that_is_gone_everywhere", &[], a_chunk_that_is_gone_everywhere),
     Scenario::new("i4_a_read_follows_a_chunk_that_moves", &[], a_read_follows_a_chunk_that_moves)
@@ -31,6 +33,10 @@ pub(super) const ALL: &[Scenario] = &[
 
 fn scrubbing() -> Plan {
     Plan { scrub: Duration::from_secs(20), log_segment: 128 << 10, ..Plan::calm() }
+}
+
+fn few(founders: u64) -> Plan {
+    Plan { founders, log_keep: 10, ..scrubbing() }
 }
 
 fn small_chunk_segments() -> Plan {
@@ -106,6 +112,29 @@ fn rot_beside_the_chunks(stage: &mut Stage) -> Played {
     stage.restart(one)?;
     stage.until("it serves again", 30, |stage| stage.site.node(one).is_some())?;
     stage.reads(one, "kunci", 700)
+}
+
+/// Reader and scrub meet it: one object is lost, and not the site (decision 0028).
+fn rot_at_the_only_voter(stage: &mut Stage) -> Played {
+    stage.put(1, "busuk", 700, 500)?;
+    for n in 1..20 {
+        stage.put(1, &format!("kunci-{n}"), 700 + n, 20_000)?;
+    }
+    stage.until("the log is purged", 10, |stage| {
+        stage.node(1).is_ok_and(|node| node.group().status().purged > 0)
+    })?;
+    let machine = stage.machine(1)?;
+    machine.kv.flip(&mut stage.rng, |key: &[u8]| key.ends_with(b"busuk")).ok_or("there is no row")?;
+    if let Some(Say::Got(got)) = stage.ask(1, Ask::Get { key: "busuk".into(), pause: 0 })? {
+        broken!("I4: a row that has rotted is answered {got:?}");
+    }
+    stage.reaches("store_damage_found", 0, 60)?;
+    stage.ms(2000)?;
+    if let Some(ending) = machine.ending() {
+        broken!("I1: the only voter gave up for one row: {ending:?}");
+    }
+    stage.put(1, "kunci-20", 720, 20_000)?;
+    (1..=20).try_for_each(|n| stage.reads(1, &format!("kunci-{n}"), 700 + n))
 }
 
 /// Nothing applies to the row and nobody asks for it: the scrub must find it, and the node builds its state anew.
