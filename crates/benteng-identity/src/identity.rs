@@ -52,19 +52,6 @@ pub struct User {
     pub created: SiteTime,
 }
 
-/// What [`Identity::update_user`] changes; `None` leaves as it is.
-#[derive(Clone, Default)]
-pub struct UserChange {
-    /// New roles.
-    pub roles: Option<Vec<Role>>,
-    /// New agency; `Some(None)`: none.
-    pub opd: Option<Option<String>>,
-    /// New password.
-    pub password: Option<Secret>,
-    /// Whether it is disabled.
-    pub disabled: Option<bool>,
-}
-
 /// A new access key: the only time that its secret is shown.
 pub struct NewKey {
     /// Public half.
@@ -171,30 +158,8 @@ impl Identity {
         self.command(Command::CreateUser { name: name.to_owned(), row }).await
     }
 
-    /// Changes a user. Two changes at once: the later one wins as a whole.
-    ///
-    /// Errors: as [`Identity::create_user`]; `NoSuchUser`; `LastAdmin` if no enabled administrator would be left.
-    pub async fn update_user(&self, name: &str, change: UserChange) -> Result<()> {
-        let password = match &change.password {
-            Some(password) => Some(self.derive(password.expose()).await?),
-            None => None,
-        };
-        let view = self.group.read().await?;
-        let missing =
-            || benteng_consensus::Error::Rejected(benteng_meta::Rejection::NoSuchUser(name.to_owned()));
-        let old: UserRow = query::get(view.as_ref(), &key::user(name))?.ok_or_else(missing)?;
-        let row = UserRow {
-            roles: change.roles.unwrap_or(old.roles),
-            opd: change.opd.unwrap_or(old.opd),
-            scram: password.or(old.scram),
-            disabled: change.disabled.unwrap_or(old.disabled),
-            created: old.created,
-        };
-        check_roles(name, &row.roles)?;
-        self.revoke(Command::UpdateUser { name: name.to_owned(), row }).await
-    }
-
-    /// Deletes a user and its access keys. Buckets that it owns stay, administrators reach them.
+    /// Deletes a user and its access keys. Buckets that it owns stay, administrators reach them; they belong to the
+    /// name, and so to whoever is given it next.
     pub async fn delete_user(&self, name: &str) -> Result<()> {
         self.revoke(Command::DeleteUser { name: name.to_owned() }).await
     }

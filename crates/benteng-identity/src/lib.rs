@@ -21,7 +21,7 @@ pub use action::{Action, Resource};
 pub use authorize::{Denied, Grant, authorize, grant};
 pub use benteng_meta::{Role, Scram};
 pub use error::{Error, Result};
-pub use identity::{AccessKey, Identity, NewKey, User, UserChange};
+pub use identity::{AccessKey, Identity, NewKey, User};
 pub use principal::{ANONYMOUS, Principal};
 pub use scram::{ITERATIONS_DEFAULT, ITERATIONS_MIN, make_scram};
 pub use secret::Secret;
