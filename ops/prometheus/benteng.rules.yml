@@ -75,10 +75,11 @@ groups:
       - alert: BentengStateDamaged
         expr: >-
           benteng_kv_bears_damage > 0
+        for: 2m
         labels:
           severity: critical
         annotations:
-          summary: "The state of node {{ $labels.instance }} is damaged, and no other node votes"
+          summary: "The state of node {{ $labels.instance }} is damaged, and not mended yet"
           runbook: ops/runbooks/damage.md
       - alert: BentengScrubLate
         expr: >-

@@ -54,6 +54,9 @@ class Node:
 
     def is_ready(self):
         assert self.process.poll() is None, self.said()[-4000:]
+        return self.says_ready()
+
+    def says_ready(self):
         try:
             # Whose certificate it is is no question here.
             tls = ssl._create_unverified_context()

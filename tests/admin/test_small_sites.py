@@ -83,41 +83,6 @@ def test_a_lost_state_is_rebuilt_and_a_lost_log_is_damage(site):
     site.whole(3)
 
 
-def test_the_only_voter_keeps_a_damaged_state(site):
-    """One flipped bit costs the objects of its block, until an operator does what docs/operations.md says."""
-    first = site.found()
-    site.grown("second")
-    client, bodies = first.s3(), {f"k{n}": os.urandom(8000) for n in range(100)}
-    client.create_bucket(Bucket="arsip")
-    for key, body in bodies.items():
-        client.put_object(Bucket="arsip", Key=key, Body=body)
-    first.end(signal.SIGTERM)
-    # Most of it is these bodies.
-    table = max((first.data_dir / "kv").glob("*.sst"), key=lambda file: file.stat().st_size)
-    stored = bytearray(table.read_bytes())
-    stored[len(stored) // 2] ^= 1
-    table.write_bytes(stored)
-
-    def unreadable_after_a_start():
-        first.start()
-        until("the first node", first.is_ready)
-        client, refused = first.s3(), 0
-        for key, body in bodies.items():
-            try:
-                assert client.get_object(Bucket="arsip", Key=key)["Body"].read() == body
-            except ClientError as error:
-                assert error.response["Error"]["Code"] == "InternalError"
-                refused += 1
-        return refused
-
-    assert 1 <= unreadable_after_a_start() <= 3
-    findings = site.json("site", "doctor", via=first, code=1)["findings"]
-    assert any(f["check"] == "state" and f["level"] == "problem" for f in findings)
-    first.end()
-    (first.data_dir / "kv").rename(site.folder / "damaged")
-    assert unreadable_after_a_start() == 0
-
-
 def test_the_survivor_of_a_lost_majority_goes_on_alone(site, tmp_path):
     first = site.found()
     client = first.s3()

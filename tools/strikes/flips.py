@@ -19,7 +19,7 @@ SHARES = (6, 2, 2)
 HEAL_MAX = 180.0
 OBJECTS = 400
 # What a node says that must be mended by a person, and what that person does.
-REMEDIES = {"move it aside": "kv", "join --replace": "all"}
+REMEDIES = {"move it aside": "kv", "join --replace": "all", "a whole one stands ready": "nothing"}
 
 Flip = collections.namedtuple("Flip", "kind path at bit wrong")
 
@@ -202,6 +202,9 @@ def strike_closed(site, node, kind, count, draw, flips, mended, folder):
         why = log.read().decode(errors="replace")
     remedy = next((what for words, what in REMEDIES.items() if words in why), None)
     breaches = [] if remedy else [f"node {node} does not start and says nothing to do: {why[-1500:]}"]
+    if remedy == "nothing":
+        site.restart(node)
+        return f"{count} bits in {kind} of node {node}: it mended itself", []
     gone = site.dir / f"node-{node}" / "kv" if remedy == "kv" else site.dir / f"node-{node}"
     shutil.rmtree(gone)
     what = "state removed" if remedy == "kv" else "node replaced"

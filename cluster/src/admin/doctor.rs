@@ -207,10 +207,10 @@ fn damage(status: &SiteStatus) -> Finding {
     finding(Level::Warning, "damage", format!("damaged chunks: {}", damaged.join(", ")), advice)
 }
 
-/// The state of the only voter is damaged, and kept (decision 0028).
+/// A state is damaged, and kept until a whole one stands beside it (decision 0029).
 pub(super) fn damaged_state(node: NodeId) -> Finding {
     let message = format!("the state of node {node} is damaged: what it cannot read is an error");
-    let advice = "stop all writers now, then see \"A state that cannot be read\" in docs/operations.md";
+    let advice = "unless the node mends it by itself, stop all writers and see \"A state that cannot be read\" in docs/operations.md";
     finding(Level::Problem, "state", message, advice)
 }
 

@@ -6,8 +6,8 @@ use benteng_meta::codec;
 use benteng_meta::fuzz::versioned;
 use bytes::Bytes;
 
+use crate::fetch::Pulled;
 pub use crate::log::fuzz::replay;
-use crate::snapshot::Pulled;
 use crate::state::AppliedRow;
 use crate::wire::{samples, *};
 

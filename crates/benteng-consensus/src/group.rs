@@ -18,8 +18,8 @@ use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::mpsc;
 
 use crate::agreed::Agreed;
-use crate::check::Checked;
 use crate::clock::SiteClock;
+use crate::fetch::Fetcher;
 use crate::log::{LogCipher, LogOptions, LogStore};
 use crate::machine::Machine;
 use crate::network::Network;
@@ -31,7 +31,7 @@ use crate::runtime::Registration;
 use crate::snapshot::Sessions;
 use crate::state::State;
 use crate::types::{Address, Types};
-use crate::{Error, Result, alone, check, propose, read, restore, runtime, service, upkeep};
+use crate::{Error, Result, alone, mend, propose, read, restore, runtime, service, upkeep};
 
 /// A consistent state of the group's rows, unsealed: what `benteng_meta::query` asks.
 pub type View = Arc<dyn KvView>;
@@ -96,6 +96,16 @@ impl GroupOptions {
             cache_bytes: 32 << 20,
             log_keep: 20_000,
         }
+    }
+
+    /// The peers, without this node.
+    pub(crate) fn others(&self) -> Vec<NodeId> {
+        self.peers.iter().copied().filter(|peer| *peer != self.me).collect()
+    }
+
+    /// For snapshots before Raft starts.
+    pub(crate) fn fetcher(&self) -> Fetcher<'_> {
+        Fetcher::new(&self.rpc, self.group, self.epoch)
     }
 }
 
@@ -205,7 +215,7 @@ impl Group {
     }
 
     async fn open(options: GroupOptions) -> Result<Group> {
-        let GroupOptions { host, dir, kv, root, store, me, group, rpc, epoch, log_keep, .. } = options;
+        let GroupOptions { host, dir, root, store, me, group, rpc, epoch, log_keep, .. } = options.clone();
         let registration = runtime::register(host.clone());
         let log_options =
             LogOptions { segment_bytes: options.segment_bytes, cache_bytes: options.cache_bytes };
@@ -213,16 +223,7 @@ impl Group {
         let (mut log, opened) = LogStore::open(&host, dir, store.0, &log_options, cipher)
             .await
             .map_err(|e| Error::Stopped(e.to_string()))?;
-        let state = State::open(&host, kv, &root, store, group, me, &options.peers).await?;
-        if let Checked::StateLost(why) = check::check(&mut log, &opened, &state.standing()).await? {
-            let of = (group, epoch);
-            restore::from_peers(&host, &rpc, &options.peers, of, &state, &mut log, why).await?;
-            if let Checked::StateLost(why) = check::check(&mut log, &opened, &state.standing()).await? {
-                return Err(Error::Stopped(format!(
-                    "S5: {why}, also after a snapshot was taken; start again"
-                )));
-            }
-        }
+        let state = restore::state(&options, &mut log, &opened).await?;
         if let Some(address) = &options.alone {
             let failed = |e: std::io::Error| Error::Stopped(format!("the Raft log cannot be written: {e}"));
             alone::go_on(&mut log, me, address).await.map_err(failed)?;
@@ -284,6 +285,7 @@ impl Group {
             host.tasks.spawn("raft reader", Box::pin(read::run(weak.clone(), reading))),
             host.tasks.spawn("raft leadership", Box::pin(read::run_leader(weak.clone(), asking))),
             host.tasks.spawn("raft upkeep", Box::pin(upkeep::run(weak.clone()))),
+            host.tasks.spawn("state mender", Box::pin(mend::run(weak.clone(), options))),
             host.tasks.spawn("site clock", Box::pin(upkeep::keep_time(weak))),
         ];
         *inner.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
@@ -447,11 +449,13 @@ impl Group {
         }
     }
 
-    /// Why Raft does not run any more, if it does not: the node must be started anew.
+    /// Why Raft does not run any more, if it does not: the node must be started anew. Not so after damage has
+    /// halted it: that node ends by itself, once it is mended.
     pub fn failed(&self) -> Option<String> {
         let metrics = self.inner.raft.metrics();
         let state = metrics.borrow_watched().running_state.clone();
-        state.err().map(|e| format!("raft has stopped: {e}; start the node anew"))
+        let failure = state.err().filter(|_| !self.inner.state.damage().has_halted());
+        failure.map(|e| format!("raft has stopped: {e}; start the node anew"))
     }
 
     /// Whether anything was ever written to the group's log here.
@@ -483,6 +487,6 @@ impl Group {
 
 impl Inner {
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        self.raft.metrics().borrow_watched().current_leader
+        self.raft.metrics().borrow_watched().current_leader.filter(|_| !self.state.damage().has_halted())
     }
 }

@@ -15,12 +15,14 @@ mod check; // what must hold before Raft may start (S3)
 mod clock; // site time
 mod damage; // what readers of the state met
 mod error; // why a proposal or a read failed
+mod fetch; // snapshots, pulled from whoever can read them
 #[cfg(debug_assertions)]
 pub mod fuzz; // what parsers must bear; none in a release build
 mod group; // the handle that the floors above use
 mod log; // the Raft log on the journal
 mod machine; // apply, snapshots
 mod members; // membership changes, never interleaved
+mod mend; // a damaged state makes way for a whole one (S6)
 mod methods; // numbers of the RPC methods
 mod network; // openraft's network on our transport
 mod notices; // what is committed goes with the next entries
@@ -32,7 +34,7 @@ mod runtime; // openraft's runtime on the host's seams
 mod scrub; // what is stored, read again
 mod second; // two nodes: an answer needs both disks (S8)
 mod service; // what other nodes ask of this group
-mod snapshot; // snapshots between nodes
+mod snapshot; // snapshots that this node hands out
 mod state; // rows, prefixed and sealed
 mod types; // what openraft is instantiated with
 mod upkeep; // flush, snapshot and purge; the leader's clock

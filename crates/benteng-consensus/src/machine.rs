@@ -10,10 +10,9 @@ use benteng_meta::{ClockRow, Envelope, Tx, codec, query};
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::watch;
 
 use crate::clock::SiteClock;
-use crate::damage::ONLY_COPY;
 use crate::log::LogStore;
 use crate::state::{Rows, Standing, State};
 use crate::types::{Applied, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, Types};
@@ -57,9 +56,6 @@ pub(crate) struct Machine {
     /// The log whose durability applying waits for (S2); openraft's own suite applies without one.
     log: Option<LogStore>,
     progress: Arc<watch::Sender<Progress>>,
-    /// Held while the state is changed: who drops a damaged one must not do so under a batch, which would
-    /// leave its own rows, and how far it came, in an empty state (S6).
-    turn: Arc<Mutex<()>>,
     clock: Arc<SiteClock>,
 }
 
@@ -69,7 +65,7 @@ impl Machine {
         let reached = query::clock(&state.live())?;
         let progress = Arc::new(watch::Sender::new(Progress { next, seq: reached.seq }));
         let clock = Arc::new(SiteClock::new(&*host.clock, reached.now));
-        Ok(Machine { host, state, log, progress, turn: Arc::default(), clock })
+        Ok(Machine { host, state, log, progress, clock })
     }
 
     /// Site time: never behind the stamps of what was applied.
@@ -88,27 +84,16 @@ impl Machine {
         self.progress.subscribe()
     }
 
-    /// As [`Machine::broken`], for whoever meets damage outside of apply. Does not return.
-    pub(crate) async fn rebuild(&self, why: &(dyn std::fmt::Display + Sync)) -> io::Error {
-        let _turn = self.turn.lock().await;
-        self.broken(why).await
-    }
-
-    /// The state cannot be read: no replica may answer from it. Forget it and stop; the next
-    /// start rebuilds it from log and peers (S6).
-    async fn broken(&self, e: &(dyn std::fmt::Display + Sync)) -> io::Error {
-        if self.state.may_be_the_only_copy() {
-            match self.host.fate.abort(&format!("S6: the state cannot be read: {e}; {ONLY_COPY}")).await {}
-        }
-        let why = format!("S6: the state cannot be read: {e}; it is dropped and rebuilt at the next start");
-        if let Err(e) = self.state.forget().await {
-            tracing::error!(error = %e, "the damaged state could not be dropped");
-        }
-        match self.host.fate.abort(&why).await {}
+    /// A command cannot read the state, so this replica has no answer to it. The error stops Raft here; the process goes
+    /// on until `mend` has another state (S6).
+    fn halt(&self, e: benteng_meta::Error) -> io::Error {
+        tracing::error!(error = %e, "a command cannot read the state; nothing is applied until that is mended");
+        self.state.damage().halt();
+        io::Error::other(e)
     }
 
     /// A command or a row is authentic and does not decode. That is no damage, and every replica of this release meets
-    /// it alike: if they dropped their states, nobody would have one (decision 0028).
+    /// it alike: no other state would help (decision 0028).
     async fn not_understood(&self, what: &str, why: &str) -> io::Error {
         let why = format!(
             "S6: this release cannot decode a {what} ({why}); the state is kept: \
@@ -130,10 +115,6 @@ impl Machine {
         if let Some(log) = self.log.as_ref().filter(|_| !planted(Bug::AppliedAheadOfLog)) {
             log.durable(last.index).await?;
         }
-        let _turn = self.turn.lock().await;
-        if self.state.is_damaged() && !planted(Bug::BrokenStateRejects) && !planted(Bug::DamagedRowStays) {
-            return Err(self.broken(&"a row that was read does not authenticate").await);
-        }
         let mut standing = self.state.standing();
         standing.switched = false;
         let live = self.state.live();
@@ -142,7 +123,7 @@ impl Machine {
             Err(benteng_meta::Error::Decode { what, why }) => {
                 return Err(self.not_understood(what, &why).await);
             }
-            Err(e @ benteng_meta::Error::Store(_)) => return Err(self.broken(&e).await),
+            Err(e @ benteng_meta::Error::Store(_)) => return Err(self.halt(e)),
         };
         assert_eq!(standing.last, Some(last), "I6: the last entry of a batch is the last applied");
         if let Err(e) = self.state.commit(changes, standing).await {
@@ -267,7 +248,6 @@ impl RaftStateMachine<Types> for Machine {
                 Err(e) => return Err(self.write_failed(e).await),
             },
         };
-        let _turn = self.turn.lock().await;
         let standing =
             Standing { last: meta.last_log_id, membership: meta.last_membership.clone(), switched: true };
         if let Err(e) = self.state.switch(fresh, standing).await {

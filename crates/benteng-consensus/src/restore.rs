@@ -1,40 +1,64 @@
-//! A node whose state is missing, unreadable or older than what its log has purged takes a snapshot from a peer
-//! *before* Raft starts (S5): openraft would take the hole for a mistake of ours, or start from nothing.
+//! The state on which Raft starts. A node whose state is missing, or older than what its log has purged, takes a snapshot
+//! from its peers *before* that (S5): openraft would take the hole for a mistake of ours, or start from nothing.
 
 use std::time::Duration;
 
-use benteng_host::{Host, sleep};
-use benteng_meta::ids::{GroupId, NodeId};
-use benteng_rpc::Rpc;
+use benteng_host::sleep;
+use benteng_meta::{NodeRow, key, query};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
-use crate::log::LogStore;
-use crate::snapshot;
-use crate::state::{Standing, State};
+use crate::check::{Checked, check};
+use crate::damage::Damage;
+use crate::group::GroupOptions;
+use crate::log::{LogOpened, LogStore};
+use crate::state::State;
 use crate::types::LogId;
-use crate::{Error, Result};
+use crate::{Error, Result, mend};
 
 /// Between two rounds over all peers: after a power cut of the site they may come later.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Rounds between two words about it.
 const ROUNDS_TOLD: u32 = 10;
 
-/// Fills `state` from the first peer whose state reaches what the log here has purged.
+/// Opens the state and holds it against the log (S3). Waits for peers, if it needs them.
 ///
-/// `why`: what is wrong with the state. Waits until a peer answers.
-/// Errors: nobody else is known; the machine.
-pub(crate) async fn from_peers(
-    host: &Host,
-    rpc: &Rpc,
-    peers: &[NodeId],
-    of: (GroupId, u64),
-    state: &State,
-    log: &mut LogStore,
-    why: &str,
-) -> Result<()> {
-    let io = |e: std::io::Error| Error::Stopped(format!("the Raft log cannot be read: {e}"));
-    let purged = log.get_log_state().await.map_err(io)?.last_purged_log_id;
-    let peers: Vec<NodeId> = peers.iter().copied().filter(|peer| *peer != rpc.me()).collect();
+/// Errors: `Stopped` with what to do; `State`.
+pub(crate) async fn state(options: &GroupOptions, log: &mut LogStore, opened: &LogOpened) -> Result<State> {
+    let damage = Damage::default();
+    let state = match open(options, damage.clone()).await {
+        Err(e) if damage.is_met() => return Err(mend::at_start(options, log, &e).await),
+        state => state?,
+    };
+    if let Checked::StateLost(why) = check(log, opened, &state.standing()).await? {
+        from_peers(options, &state, log.purged(), why).await?;
+    }
+    let standing = state.standing();
+    if standing.switched {
+        let settled = settle(log, standing.last).await;
+        settled.map_err(|e| Error::Stopped(format!("the Raft log cannot be read: {e}")))?;
+        if let Checked::StateLost(why) = check(log, opened, &standing).await? {
+            return Err(Error::Stopped(format!("S5: {why}, also after a snapshot was taken; start again")));
+        }
+    }
+    Ok(state)
+}
+
+/// Opens the state, and reads the rows without which no node starts.
+async fn open(options: &GroupOptions, damage: Damage) -> Result<State> {
+    let GroupOptions { host, kv, root, store, group, me, .. } = options;
+    let state = State::open(host, kv.clone(), root, *store, *group, damage).await?;
+    let rows = state.live();
+    query::site(&rows)?;
+    query::clock(&rows)?;
+    query::get::<NodeRow>(&rows, &key::node(*me))?;
+    Ok(state)
+}
+
+/// Fills `state`, of which `why` says what is wrong, from peers whose states reach the log index `purged`.
+///
+/// Errors: nobody else is known.
+async fn from_peers(options: &GroupOptions, state: &State, purged: u64, why: &str) -> Result<()> {
+    let (peers, mut fetcher) = (options.others(), options.fetcher());
     if peers.is_empty() {
         return Err(Error::Stopped(format!(
             "S5: {why}, and no other node of the site is known: a site of one node has only its backup"
@@ -43,45 +67,22 @@ pub(crate) async fn from_peers(
     tracing::warn!(why, "the state is rebuilt: a snapshot is taken from a peer before raft starts");
     for round in 0_u32.. {
         let mut said = Vec::new();
-        for peer in &peers {
-            match fetch(rpc, *peer, of, state, purged).await {
-                Ok(standing) => {
-                    let last = standing.last;
-                    settle(log, last).await.map_err(io)?;
+        for offer in fetcher.offers(&peers, purged, &mut said).await {
+            match fetcher.fill(&offer, state).await {
+                Ok(()) => {
                     benteng_host::probe("state_restored_from_peer");
-                    tracing::info!(from = peer.0, log_index = last.map(|id| id.index), "state restored");
+                    tracing::info!(log_index = offer.log_index(), "state restored");
                     return Ok(());
                 }
-                Err(why) => said.push(format!("node {peer}: {why}")),
+                Err(why) => said.push(why),
             }
         }
         if round % ROUNDS_TOLD == 0 {
             tracing::warn!(peers = said.join("; "), "no peer gives a snapshot yet; the node waits for one");
         }
-        sleep(&*host.clock, PAUSE).await;
+        sleep(&*options.host.clock, PAUSE).await;
     }
     Err(Error::Stopped("no peer gave a snapshot".to_owned()))
-}
-
-/// Takes a snapshot of one peer and switches to it.
-async fn fetch(
-    rpc: &Rpc,
-    peer: NodeId,
-    of: (GroupId, u64),
-    state: &State,
-    purged: Option<LogId>,
-) -> std::result::Result<Standing, String> {
-    let (fresh, meta) = snapshot::fetch(rpc, state, peer, of, None).await?;
-    let meta = crate::types::SnapshotMeta::try_from(meta)?;
-    if meta.last_log_id.is_none() {
-        return Err("it has no state either".to_owned());
-    }
-    if meta.last_log_id.map(|id| id.index) < purged.map(|id| id.index) {
-        return Err("its state is older than what is purged here".to_owned());
-    }
-    let standing = Standing { last: meta.last_log_id, membership: meta.last_membership, switched: true };
-    state.switch(fresh, standing.clone()).await.map_err(|e| e.to_string())?;
-    Ok(standing)
 }
 
 /// Cuts entries off that contradict the snapshot: what it covers is committed, so they never were.

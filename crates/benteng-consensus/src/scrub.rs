@@ -6,15 +6,14 @@ use benteng_host::{Verified, probe};
 use benteng_journal::Mark;
 use bytes::Bytes;
 
-use crate::damage::ONLY_COPY;
 use crate::group::Group;
 use crate::log::LogScrubbed;
 use crate::{Error, Result};
 
 impl Group {
-    /// Whether this process has met damage in its state, and goes on with it since no other node may have one.
+    /// Whether this process has met damage in its state, and goes on with it until a whole one stands beside it.
     pub fn state_bears_damage(&self) -> bool {
-        self.inner.state.bears_damage()
+        self.inner.state.damage().is_met()
     }
 
     /// Reads the log from `mark` on, about `budget` bytes at most.
@@ -27,9 +26,7 @@ impl Group {
 
     /// Reads the ordered store behind the key `after` until about `budget` bytes.
     ///
-    /// A damaged one is given up where other nodes have the state: the process ends, and the next start builds it
-    /// anew from log, chunk store and peers (S6). The only voter goes on with it as long as it can be read.
-    /// Errors: `State`, the disk does not read, or the only store there is is damaged.
+    /// Errors: `State`, the disk does not read, or the store is damaged; that is mended from now on (S6).
     pub async fn scrub_store(&self, after: Option<Bytes>, budget: u64) -> Result<Verified> {
         if planted(Bug::ScrubBlind) {
             return Ok(Verified::default());
@@ -40,13 +37,7 @@ impl Group {
         };
         if e.source.kind() == std::io::ErrorKind::InvalidData {
             probe("store_damage_found");
-            self.inner.state.store_is_damaged();
-            if self.inner.state.may_be_the_only_copy() {
-                tracing::error!(error = %e, advice = ONLY_COPY, "the ordered store is damaged");
-            } else {
-                let why = self.inner.machine.rebuild(&e).await;
-                tracing::error!(error = %why, "the damaged store is built anew at the next start");
-            }
+            tracing::error!(error = %e, "the ordered store is damaged");
         }
         Err(benteng_meta::Error::from(e).into())
     }

@@ -11,12 +11,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 
+use crate::fetch::{Fetcher, Offer};
 use crate::group::Inner;
 use crate::machine::SnapshotData;
 use crate::methods::{self, code};
 use crate::types::{SnapshotMeta, Types, Vote};
 use crate::wire::*;
-use crate::{propose, read, snapshot};
+use crate::{propose, read};
 
 type Answered = Result<Bytes, Refusal>;
 
@@ -170,14 +171,10 @@ async fn replicate(inner: &Inner, inbound: Inbound, outbound: Outbound) {
 /// Pulls the offered snapshot and hands it to Raft, one at a time.
 async fn install(inner: &Arc<Inner>, from: NodeId, offer: WireInstall) -> Answered {
     let _turn = inner.installing.lock().await;
-    let place = (inner.group, inner.epoch);
-    let (fresh, meta) = snapshot::fetch(&inner.rpc, &inner.state, from, place, Some(offer.session))
-        .await
-        .map_err(|why| Refusal::new(code::NO_SESSION, why))?;
-    if meta != offer.meta {
-        return Err(malformed("the snapshot is not the one that was offered".to_owned()));
-    }
-    let meta: SnapshotMeta = meta.try_into().map_err(malformed)?;
+    let meta: SnapshotMeta = offer.meta.clone().try_into().map_err(malformed)?;
+    let held = Offer { meta: offer.meta, holders: vec![(from, offer.session)] };
+    let fetched = Fetcher::new(&inner.rpc, inner.group, inner.epoch).fetch(&held, &inner.state).await;
+    let fresh = fetched.map_err(|why| Refusal::new(code::NO_SESSION, why))?;
     let vote: Vote = offer.vote.into();
     // From here on a cancelled call leaves the snapshot to Raft.
     inner.state.keep_install(fresh);

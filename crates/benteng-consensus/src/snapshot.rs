@@ -1,24 +1,17 @@
-//! Snapshots between nodes: the sender keeps a view open under a session, the receiver pulls it
-//! page by page, writes it under a prefix of its own and verifies that it is whole (S5).
+//! Snapshots that this node hands out: it keeps a view open under a session, from which `fetch` pulls (S5).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use benteng_host::{Host, KvView, Mono, Visit};
-use benteng_meta::codec;
-use benteng_meta::ids::{GroupId, NodeId};
-use benteng_rpc::{Lane, Request, Rpc};
 use bytes::Bytes;
 
-use crate::methods;
 use crate::state::{Rows, State};
 use crate::wire::*;
 
 /// Bytes of rows in one page.
 const PAGE_BYTES: usize = 512 << 10;
-/// How long a receiver waits for a page.
-const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// A session that nobody pulled from for so long is dropped: its view pins old data.
 const IDLE: Duration = Duration::from_secs(600);
 /// Sessions open at once.
@@ -69,11 +62,16 @@ impl Sessions {
         Session { sessions: self.clone(), number }
     }
 
+    /// Ends the sessions that nobody pulls from: who begins one by a pull never says that it is done.
+    pub(crate) fn expire(&self) {
+        let now = self.host.clock.now();
+        self.lock().retain(|_, session| now.since(session.used) < IDLE);
+    }
+
     fn insert(&self, rows: Arc<Rows>, meta: WireSnapshotMeta) -> u64 {
         let number = benteng_host::random_u64(&*self.host.random);
         let now = self.host.clock.now();
         let mut open = self.lock();
-        open.retain(|_, session| now.since(session.used) < IDLE);
         while open.len() >= SESSIONS_MAX {
             let oldest = open.iter().min_by_key(|(_, session)| session.used).map(|(number, _)| *number);
             oldest.and_then(|number| open.remove(&number));
@@ -82,7 +80,8 @@ impl Sessions {
         number
     }
 
-    /// Answers a pull; without a session it begins one over `state`.
+    /// Answers a pull; without a session it begins one over `state`. A page ends before a row that cannot be read;
+    /// the next pull gets the error.
     pub(crate) fn pull(&self, state: &State, pull: &WirePull) -> Result<Option<WirePage>, crate::Error> {
         let number = match pull.session {
             Some(number) => number,
@@ -105,7 +104,7 @@ impl Sessions {
         let from = pull.after.as_ref().map_or_else(Vec::new, |after| [after, &[0][..]].concat());
         let mut page = WirePage { session: number, meta, rows: Vec::new(), more: false };
         let mut bytes = 0;
-        rows.scan(&from, &[], &mut |key, value| {
+        let read = rows.scan(&from, &[], &mut |key, value| {
             if bytes >= PAGE_BYTES {
                 page.more = true;
                 return Visit::Break(());
@@ -113,72 +112,13 @@ impl Sessions {
             bytes += key.len() + value.len();
             page.rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
             Visit::Continue(())
-        })
-        .map_err(benteng_meta::Error::from)?;
+        });
+        if let Err(e) = read {
+            if page.rows.is_empty() && pull.session.is_some() {
+                return Err(benteng_meta::Error::from(e).into());
+            }
+            page.more = true;
+        }
         Ok(Some(page))
     }
-}
-
-/// What has come of a snapshot that is pulled.
-#[derive(Default)]
-pub(crate) struct Pulled {
-    session: Option<u64>,
-    /// The last key that came.
-    after: Option<Bytes>,
-    covered: Option<WireSnapshotMeta>,
-}
-
-impl Pulled {
-    /// Takes a page for the next one. Errors: it is not; the whole snapshot is worth nothing then.
-    pub(crate) fn take(&mut self, page: &WirePage) -> Result<(), &'static str> {
-        if self.covered.as_ref().is_some_and(|meta| *meta != page.meta) {
-            return Err("the pages belong to different snapshots");
-        }
-        // Rows come in order, each once: a page that does not is no page of this snapshot.
-        let mut last = self.after.as_ref();
-        for (key, _) in &page.rows {
-            if last.is_some_and(|last| key <= last) {
-                return Err("the rows of a page are out of order");
-            }
-            last = Some(key);
-        }
-        if page.more && page.rows.is_empty() {
-            return Err("a page holds nothing and says that more follows");
-        }
-        self.after = last.cloned();
-        self.session = Some(page.session);
-        self.covered = Some(page.meta.clone());
-        Ok(())
-    }
-}
-
-/// Pulls a whole snapshot from `from` under a fresh installation; nothing is switched yet.
-///
-/// Returns the installation and what the snapshot covers. Errors say what failed; what was
-/// written stays invisible and is dropped at the next attempt or start.
-pub(crate) async fn fetch(
-    rpc: &Rpc,
-    state: &State,
-    from: NodeId,
-    (group, epoch): (GroupId, u64),
-    session: Option<u64>,
-) -> Result<(u32, WireSnapshotMeta), String> {
-    state.drop_abandoned().await.map_err(|e| e.to_string())?;
-    let fresh = state.begin_install();
-    let mut pulled = Pulled { session, ..Pulled::default() };
-    loop {
-        let body = codec::encode(&WirePull { session: pulled.session, after: pulled.after.clone() });
-        let request = Request { method: methods::PULL_SNAPSHOT, group, epoch, parts: vec![body] };
-        let reply = rpc.call(from, Lane::Chunks, request, PAGE_DEADLINE).await.map_err(|e| e.to_string())?;
-        let body = reply.parts.first().map(|part| &part[..]).unwrap_or_default();
-        let page: WirePage = codec::decode(body).map_err(|e| e.to_string())?;
-        pulled.take(&page)?;
-        let more = page.more;
-        state.install_rows(fresh, page.rows).await.map_err(|e| e.to_string())?;
-        benteng_host::probe("snapshot_page_installed");
-        if !more {
-            break;
-        }
-    }
-    pulled.covered.map(|meta| (fresh, meta)).ok_or_else(|| "no page came".to_owned())
 }

@@ -58,7 +58,6 @@ pub(crate) struct Standing {
 pub(crate) struct State {
     kv: Arc<dyn Kv>,
     group: GroupId,
-    me: NodeId,
     sealer: ValueSealer,
     opener: Arc<ValueOpener>,
     /// The installation whose rows count.
@@ -99,47 +98,35 @@ pub(crate) fn rows_prefix(group: GroupId, installation: u32) -> Bytes {
 
 impl State {
     /// Opens the group's state; finishes or drops what a crashed installation left behind.
-    /// `peers`: who may give node `me` another, if this one does not say how far it goes.
+    /// `damage` is told what is met, from now on.
     pub(crate) async fn open(
         host: &Host,
         kv: Arc<dyn Kv>,
         root: &RootKey,
         store: StoreId,
         group: GroupId,
-        me: NodeId,
-        peers: &[NodeId],
+        damage: Damage,
     ) -> crate::Result<State> {
         let opener = Arc::new(ValueOpener::new(root, store, PURPOSE));
-        let broken = |e: benteng_host::Error| crate::Error::State(e.into());
+        let broken = |e: benteng_host::Error| crate::Error::State(damage.note(e).into());
+        if kv.was_damaged() {
+            damage.meet();
+        }
         let (number, salt) = salts::draw(host, &kv, &opener).await.map_err(broken)?;
         let sealer = ValueSealer::new(root, store, PURPOSE, number, salt);
         let state = State {
             kv,
             group,
-            me,
             sealer,
             opener,
             installation: AtomicU32::new(0),
             installs: Mutex::default(),
             standing: RwLock::default(),
-            damage: Damage::default(),
+            damage: damage.clone(),
             hot: Arc::default(),
         };
         let sealed = state.kv.get(&own_key(group, "applied")).map_err(broken)?;
-        let applied = match sealed.map(|sealed| state.open_applied(&sealed)).transpose() {
-            Err(why) if state.damage.is_met() && peers.iter().any(|peer| *peer != me) => {
-                // Whatever the rows are, nobody can tell how far they go: log and peers have it all (S5, S6).
-                tracing::error!(
-                    %why,
-                    "the state cannot be read; it is dropped and rebuilt from log and peers"
-                );
-                state.forget().await.map_err(broken)?;
-                state.damage.is_over();
-                None
-            }
-            read => read?,
-        };
-        if let Some(row) = applied {
+        if let Some(row) = sealed.map(|sealed| state.open_applied(&sealed)).transpose()? {
             state.installation.store(row.installation, Ordering::Release);
             state.installs().issued = row.installation;
             state.set_standing(Standing {
@@ -193,32 +180,14 @@ impl State {
         Rows { view, prefix, opener: self.opener.clone(), damage: self.damage.clone(), hot }
     }
 
-    /// Whether somebody met a row that does not open: this state answers nobody any more (S6). The only copy goes on,
-    /// and each such row is an error for whoever asks for it.
-    pub(crate) fn is_damaged(&self) -> bool {
-        self.damage.is_met() && !self.may_be_the_only_copy()
-    }
-
-    /// Whether somebody met damage, and the state goes on all the same.
-    pub(crate) fn bears_damage(&self) -> bool {
-        self.damage.is_met() && self.may_be_the_only_copy()
-    }
-
-    /// Whether this node alone votes: then its state is never dropped (decision 0028). Learners do not count, since
-    /// one that has just joined has nothing yet, and the snapshot for it is what meets the damage.
-    pub(crate) fn may_be_the_only_copy(&self) -> bool {
-        let standing = self.standing.read().unwrap_or_else(PoisonError::into_inner);
-        standing.membership.voter_ids().eq([self.me])
+    /// What its readers have met (S6).
+    pub(crate) fn damage(&self) -> &Damage {
+        &self.damage
     }
 
     /// Reads a part of the store again, from the device (I4). Errors: damage is `InvalidData`.
     pub(crate) async fn verify(&self, after: Option<Bytes>, budget: u64) -> benteng_host::Result<Verified> {
-        self.kv.verify(after, budget).await
-    }
-
-    /// The store beneath fails its own checksums: see [`State::is_damaged`]; [`State::forget`] drops all of it.
-    pub(crate) fn store_is_damaged(&self) {
-        self.damage.meet_store();
+        self.kv.verify(after, budget).await.map_err(|e| self.damage.note(e))
     }
 
     /// How often the store was given up for damage.
@@ -228,7 +197,6 @@ impl State {
 
     /// The rows as of now, unaffected by what is applied later.
     pub(crate) fn view(&self) -> crate::Result<Rows> {
-        self.answers()?;
         if let Some((view, prefix, age)) = self.hot.view() {
             return Ok(self.rows(view, prefix, age));
         }
@@ -268,20 +236,9 @@ impl State {
         Ok((self.rows(view, prefix, age), standing))
     }
 
-    /// Errors: the state is damaged. It is about to be dropped, or is empty already: it must not say that nothing is
-    /// there (S6).
-    fn answers(&self) -> crate::Result<()> {
-        if self.is_damaged() && !planted(Bug::DamagedStateServes) {
-            let why = "this node's state is damaged and is being built anew".to_owned();
-            return Err(benteng_meta::Error::Decode { what: AppliedRow::WHAT, why }.into());
-        }
-        Ok(())
-    }
-
     /// A view of the store, and what it says was applied last. Read from the view itself (S4): the memory
     /// of it may be ahead of what was captured, or behind, while a switch to a received snapshot is being flushed.
     fn capture(&self) -> crate::Result<(Arc<dyn KvView>, Option<Bytes>)> {
-        self.answers()?;
         let view = self.kv.snapshot().map_err(benteng_meta::Error::from)?;
         let read = view.get(&own_key(self.group, "applied")).map_err(|e| self.damage.note(e));
         let sealed = read.map_err(benteng_meta::Error::from)?;
@@ -290,7 +247,7 @@ impl State {
 
     fn open_applied(&self, sealed: &[u8]) -> crate::Result<AppliedRow> {
         let plain = self.opener.open(&own_key(self.group, "applied"), sealed).map_err(|e| {
-            self.damage.meet_row();
+            self.damage.meet();
             benteng_meta::Error::Decode { what: AppliedRow::WHAT, why: e.to_string() }
         })?;
         Ok(codec::decode(&plain)?)
@@ -436,24 +393,6 @@ impl State {
 
     /// Makes everything applied so far durable.
     pub(crate) async fn flush(&self) -> benteng_host::Result<()> {
-        self.kv.flush().await
-    }
-
-    /// Forgets the state so that the next start rebuilds it from log and peers (S6).
-    pub(crate) async fn forget(&self) -> benteng_host::Result<()> {
-        // Nobody reads an emptied state: before anything goes.
-        self.damage.meet_row();
-        self.hot.begin_anew();
-        if self.damage.is_of_store() {
-            // Rows that are deleted would still be read by the next compaction.
-            return self.kv.condemn().await;
-        }
-        let mut batch = Batch::default();
-        let first = rows_prefix(self.group, 0);
-        batch.delete_range(first, prefix_end(&rows_prefix(self.group, u32::MAX)));
-        batch.delete(own_key(self.group, "applied"));
-        self.kv.write(batch).await?;
-        self.hot.end(Vec::new());
         self.kv.flush().await
     }
 }

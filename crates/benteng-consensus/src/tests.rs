@@ -177,6 +177,10 @@ async fn s5_a_lost_state_comes_from_a_peer_before_raft_starts() {
 async fn s5_an_unreadable_state_comes_from_a_peer_too() {
     let mut trio = purged().await;
     trio.spoil_state(3).await;
+    let why = trio.try_start(3).await.expect_err("the next start takes the successor").to_string();
+    assert!(why.contains("start the node again"), "{why}");
+    trio.stop(1).await;
+    trio.stop(2).await;
     trio.start(3).await;
     assert!(has_user(trio.born(3), "user-0") && has_user(trio.born(3), "user-199"));
 }

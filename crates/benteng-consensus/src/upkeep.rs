@@ -4,7 +4,6 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use benteng_host::planted::{Bug, planted};
 use benteng_host::{Wall, sleep};
 use benteng_meta::codec;
 use benteng_rpc::{Lane, Request};
@@ -47,11 +46,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
         let applied = group.raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
         turns += 1;
         report(&group);
-        // Apply notices by itself; a row that only readers touch would be an error for ever.
-        if group.state.is_damaged() && !planted(Bug::DamagedRowStays) {
-            let why = group.machine.rebuild(&"a row that was read does not authenticate").await;
-            tracing::error!(error = %why, "the damaged state is rebuilt at the next start");
-        }
+        group.sessions.expire();
         // What is there at the start was read from the disk.
         if applied.saturating_sub(*flushed.get_or_insert(applied)) >= FLUSH_ENTRIES && turns >= FLUSH_TURNS {
             match group.state.flush().await {
@@ -87,7 +82,7 @@ fn report(group: &Inner) {
     let (damaged, mended) = group.log.damage();
     gauge("benteng_raft_log_segments_damaged", damaged);
     gauge("benteng_raft_log_segments_mended", mended);
-    gauge("benteng_kv_bears_damage", u64::from(group.state.bears_damage()));
+    gauge("benteng_kv_bears_damage", u64::from(group.state.damage().is_met()));
     gauge("benteng_kv_given_up", group.state.given_up());
 }
 
@@ -103,7 +98,7 @@ async fn purge(group: &Inner, asked: &mut u64) -> Result<Option<u64>, String> {
     // What is not applied yet stays: a purge that frees nothing is not tried each second.
     let older = if crowded { group.log.last_before_newest(SEGMENTS_KEPT) } else { 0 };
     let older = older.max(damaged(group).await?).min(applied);
-    if !too_long && older <= purged {
+    if (!too_long && older <= purged) || group.state.damage().is_mending() {
         return Ok(None);
     }
     // The builder captures the state and flushes it: what it covers is durable (S4).

@@ -138,7 +138,19 @@ pub trait Kv: KvView {
     /// Errors: damage is `InvalidData`; anything else says nothing about the bytes.
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>>;
 
-    /// Gives the store up for damage: the next one that is opened in its place is empty. Durable when it returns.
+    /// Whether the store met damage by itself before it was opened: it takes writes, and merges nothing any more.
+    fn was_damaged(&self) -> bool {
+        false
+    }
+
+    /// An empty store beside this one, in the place of any earlier one, which must have been dropped. It is gone at the
+    /// next opening, unless [`Kv::condemn`] comes first.
+    ///
+    /// Errors: `StorageFull`, there is no room to fill it as this one is filled.
+    fn successor(&self) -> Fut<Result<Arc<dyn Kv>>>;
+
+    /// Gives the store up for damage: the next one that is opened in its place is its [`Kv::successor`], as far as that
+    /// was flushed, or empty if it has none. Durable when it returns.
     fn condemn(&self) -> Fut<Result<()>>;
 
     /// How often a store in this place was given up for damage.

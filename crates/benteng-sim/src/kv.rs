@@ -1,20 +1,20 @@
 //! The ordered store of a simulated host: every version of a key since the last flush, so
 //! that a crash can return to any batch boundary after it, and a snapshot is a number.
 
+mod open; // what the software of one boot sees
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use benteng_host::{Batch, Clock, Error, Fut, Kv, KvView, Op, Result, Verified, Visit, sleep};
+use benteng_host::{Batch, Clock, Error, Kv, Op, Result, sleep};
 use bytes::Bytes;
 use rand::Rng;
 
+use self::open::OpenKv;
 use crate::disk::Errno;
 use crate::random::{SimRng, below, coin, draw, stream};
-
-/// Pairs that a scan takes under the lock at a time; its visitor runs outside of it.
-const SCAN_STEP: usize = 64;
 
 /// Values of a key by the batch that wrote them, ascending; `None` is a removal.
 type Versions = Vec<(u64, Option<Bytes>)>;
@@ -30,8 +30,9 @@ struct State {
     flips: u64,
     /// Keys whose stored values have rotted, by the batch that wrote them: what a checksum beside them would say.
     rotten: BTreeSet<(Bytes, u64)>,
-    /// Given up for damage: it is empty after the next crash or stop.
+    /// Given up for damage: after the next crash or stop it holds what its successor holds.
     condemned: bool,
+    successor: Option<Arc<SimKv>>,
     /// How often that has happened.
     given_up: u64,
     /// Views in use, by the batch that they see last.
@@ -204,9 +205,15 @@ impl SimKv {
         let last = if coin(rng) { state.flushed } else { state.flushed + below(rng, later + 1) };
         state.rewind(last);
         state.generation += 1;
+        let successor = state.successor.take();
         if state.condemned {
             state.given_up += 1;
             state.empty();
+            if let Some(next) = successor {
+                next.crash(rng);
+                let next = std::mem::take(&mut *next.shared.lock());
+                (state.map, state.written, state.flushed) = (next.map, next.written, next.flushed);
+            }
         }
     }
 
@@ -283,216 +290,6 @@ impl SimKv {
     pub fn position(&self) -> (u64, u64) {
         let state = self.shared.lock();
         (state.written, state.flushed)
-    }
-}
-
-struct OpenKv {
-    shared: Arc<Shared>,
-    generation: u64,
-}
-
-/// A view of the state after one batch; its versions are kept while it lives.
-struct View {
-    shared: Arc<Shared>,
-    generation: u64,
-    last: u64,
-}
-
-impl Drop for View {
-    fn drop(&mut self) {
-        let mut state = self.shared.lock();
-        if state.generation == self.generation
-            && let Some(count) = state.views.get_mut(&self.last)
-        {
-            *count -= 1;
-            if *count == 0 {
-                state.views.remove(&self.last);
-            }
-        }
-    }
-}
-
-fn stale(op: &'static str) -> Error {
-    Error::new(op, "store of an earlier boot", Errno::ESTALE.into())
-}
-
-impl OpenKv {
-    fn view(&self) -> Result<View> {
-        let mut state = self.shared.lock();
-        if state.generation != self.generation {
-            return Err(stale("read store"));
-        }
-        let last = state.written;
-        *state.views.entry(last).or_default() += 1;
-        Ok(View { shared: self.shared.clone(), generation: self.generation, last })
-    }
-}
-
-impl View {
-    /// Up to [`SCAN_STEP`] pairs of the range, from its start or its end.
-    fn step(&self, range: Bounds<'_>, back: bool) -> Result<Vec<(Bytes, Bytes)>> {
-        let state = self.shared.lock();
-        if state.generation != self.generation {
-            return Err(stale("scan store"));
-        }
-        let pair = |(key, versions): (&Bytes, &Versions)| Some((key.clone(), self.value(versions)?));
-        let keys = state.map.range::<[u8], _>(range);
-        Ok(if back {
-            keys.rev().filter_map(pair).take(SCAN_STEP).collect()
-        } else {
-            keys.filter_map(pair).take(SCAN_STEP).collect()
-        })
-    }
-
-    fn value(&self, versions: &Versions) -> Option<Bytes> {
-        let seen = versions.partition_point(|(batch, _)| *batch <= self.last);
-        versions[..seen].last().and_then(|(_, value)| value.clone())
-    }
-
-    fn walk(
-        &self,
-        from: &[u8],
-        to: &[u8],
-        back: bool,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
-    ) -> Result<()> {
-        let Some((lower, upper)) = range(from, to) else { return Ok(()) };
-        self.shared.lock().made(KvCall::Read, "scan store")?;
-        let mut reached: Option<Bytes> = None;
-        loop {
-            let pairs = match &reached {
-                None => self.step((lower, upper), back)?,
-                Some(key) if back => self.step((lower, Bound::Excluded(key)), back)?,
-                Some(key) => self.step((Bound::Excluded(key), upper), back)?,
-            };
-            for (key, value) in &pairs {
-                if visit(key, value).is_break() {
-                    return Ok(());
-                }
-            }
-            match pairs.into_iter().nth(SCAN_STEP - 1) {
-                Some((last, _)) => reached = Some(last),
-                None => return Ok(()),
-            }
-        }
-    }
-}
-
-impl KvView for View {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        let mut state = self.shared.lock();
-        if state.generation != self.generation {
-            return Err(stale("read store"));
-        }
-        state.made(KvCall::Read, "read store")?;
-        Ok(state.map.get(key).and_then(|versions| self.value(versions)))
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        self.walk(from, to, false, visit)
-    }
-
-    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        self.walk(from, to, true, visit)
-    }
-}
-
-impl KvView for OpenKv {
-    fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.view()?.get(key)
-    }
-
-    fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        self.view()?.scan(from, to, visit)
-    }
-
-    fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        self.view()?.scan_back(from, to, visit)
-    }
-}
-
-impl Kv for OpenKv {
-    fn snapshot(&self) -> Result<Arc<dyn KvView>> {
-        Ok(Arc::new(self.view()?))
-    }
-
-    fn write(&self, batch: Batch) -> Fut<Result<()>> {
-        let (shared, generation) = (self.shared.clone(), self.generation);
-        Box::pin(async move {
-            let latency = {
-                let mut state = shared.lock();
-                if state.generation != generation {
-                    return Err(stale("write store"));
-                }
-                state.made(KvCall::Change, "write store")?;
-                state.apply(batch);
-                state.write_latency.clone()
-            };
-            shared.pass(latency).await;
-            Ok(())
-        })
-    }
-
-    fn flush(&self) -> Fut<Result<()>> {
-        let (shared, generation) = (self.shared.clone(), self.generation);
-        Box::pin(async move {
-            let (upto, latency) = {
-                let mut state = shared.lock();
-                if state.generation == generation {
-                    state.made(KvCall::Change, "flush store")?;
-                }
-                (state.written, state.flush_latency.clone())
-            };
-            shared.pass(latency).await;
-            let mut state = shared.lock();
-            if state.generation != generation {
-                return Err(stale("flush store"));
-            }
-            state.flushed = state.flushed.max(upto);
-            state.tidy();
-            Ok(())
-        })
-    }
-
-    fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>> {
-        let (shared, generation) = (self.shared.clone(), self.generation);
-        Box::pin(async move {
-            let state = shared.lock();
-            if state.generation != generation {
-                return Err(stale("verify store"));
-            }
-            let mut done = Verified::default();
-            let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-            for (key, versions) in state.map.range((from, Bound::Unbounded)) {
-                if state.is_rotten(key, versions) {
-                    let rot = std::io::ErrorKind::InvalidData.into();
-                    return Err(Error::new("verify store", String::from_utf8_lossy(key), rot));
-                }
-                let stored = versions.last().and_then(|(_, value)| value.as_ref());
-                done.bytes += (key.len() + stored.map_or(0, Bytes::len)) as u64;
-                if done.bytes >= budget {
-                    done.next = Some(key.clone());
-                    break;
-                }
-            }
-            Ok(done)
-        })
-    }
-
-    fn condemn(&self) -> Fut<Result<()>> {
-        let (shared, generation) = (self.shared.clone(), self.generation);
-        Box::pin(async move {
-            let mut state = shared.lock();
-            if state.generation != generation {
-                return Err(stale("give up store"));
-            }
-            state.condemned = true;
-            Ok(())
-        })
-    }
-
-    fn condemned(&self) -> u64 {
-        self.shared.lock().given_up
     }
 }
 

@@ -55,7 +55,7 @@ pub const PROBES: &[&str] = &[
     "second_node_not_durable",
     "snapshot_page_installed",
     "snapshot_switched",
-    "state_restored_from_peer",
+    "state_mended",
     "store_damage_found",
 ];
 
@@ -79,6 +79,7 @@ pub const SCRIPTED_PROBES: &[&str] = &[
     "peer_copy_did_not_authenticate",
     "rpc_deaf_peer",
     "snapshot_switch_completed_at_boot",
+    "state_restored_from_peer",
     "store_refused_superseded",
     "store_refused_voided",
     "strangers_introduced",

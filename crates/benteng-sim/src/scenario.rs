@@ -7,6 +7,7 @@ mod honest; // I: copies, conditions, damage; K: nonces
 mod journal; // J: torn tails, damage, failed syncs, recycling
 mod lake; // L: commits of tables, and files that go
 mod members; // S8, O2: nodes that come and go, and who acts in their names
+mod mending; // S6: states that rot, on several nodes at once
 mod nth; // J6, O6: the N-th operation fails, for every N
 mod objects; // O: parts, fences, moves, readers, room
 mod raft; // S: votes, leases, start-up checks, damage
@@ -66,6 +67,7 @@ pub fn all() -> Vec<Scenario> {
         honest::ALL,
         members::ALL,
         rot::ALL,
+        mending::ALL,
         device::ALL,
         room::ALL,
         lake::ALL,

@@ -146,6 +146,10 @@ impl Kv for MemoryKv {
         Box::pin(async { Ok(Verified::default()) })
     }
 
+    fn successor(&self) -> Fut<Result<Arc<dyn Kv>>> {
+        unreachable!("a chunk store replaces no ordered store")
+    }
+
     fn condemn(&self) -> Fut<Result<()>> {
         *self.state() = State::default();
         Box::pin(async { Ok(()) })

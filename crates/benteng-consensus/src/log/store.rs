@@ -190,6 +190,11 @@ impl LogStore {
         witness("log_found", store, || index.last().map_or(0, |last| u128::from(last.index) + 1));
     }
 
+    /// The last log index that was purged; 0 if none was.
+    pub(crate) fn purged(&self) -> u64 {
+        self.index().purged.map_or(0, |id| id.index)
+    }
+
     /// States that a vote is answered for.
     fn state_kept(&self, vote: &Vote) {
         witness("vote_kept", self.shared.store.as_u128(), || vote_fact(vote));

@@ -33,7 +33,7 @@ impl Rows {
 
     fn open(&self, full: &[u8], sealed: &[u8]) -> benteng_host::Result<Bytes> {
         let damaged = |e| {
-            self.damage.meet_row();
+            self.damage.meet();
             std::io::Error::new(std::io::ErrorKind::InvalidData, e)
         };
         self.opener

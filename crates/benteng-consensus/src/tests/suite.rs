@@ -51,9 +51,10 @@ impl Place {
 
     async fn machine(&self) -> Machine {
         let kv = RocksKv::open(&self.dir.join("kv"), &RocksOptions::default()).expect("RocksDB opens");
-        let state = State::open(&self.host, kv, &self.root, STORE, GroupId::MAIN, NodeId(1), &[])
-            .await
-            .expect("the state opens");
+        let state =
+            State::open(&self.host, kv, &self.root, STORE, GroupId::MAIN, crate::damage::Damage::default())
+                .await
+                .expect("the state opens");
         Machine::new(self.host.clone(), Arc::new(state), None).expect("the state is readable")
     }
 }

@@ -28,6 +28,7 @@ where
     snapshots_stand_still(&*store).await;
     a_sound_store_verifies_in_steps(&*store).await;
     drop(store);
+    a_successor_counts_once_its_store_is_given_up(&mut open).await;
     a_store_that_is_given_up_is_empty_next_time(&mut open).await;
     a_reopened_store_is_a_prefix_of_batches(&mut open).await;
     for seed in 0..8 {
@@ -262,6 +263,32 @@ async fn a_sound_store_verifies_in_steps(store: &dyn Kv) {
     }
     assert!(bytes >= 20 && steps >= 2, "{bytes} bytes in {steps} steps");
     clear(store).await;
+}
+
+async fn a_successor_counts_once_its_store_is_given_up<F, O>(open: &mut F)
+where
+    F: FnMut() -> O,
+    O: Future<Output = Result<Arc<dyn Kv>>>,
+{
+    let filled = async |store: &dyn Kv, key| {
+        let mut model = Model::new();
+        write(store, &mut model, batch(&[put(key, "1")])).await;
+        store.flush().await.expect("a sound store flushes");
+        model
+    };
+    for given_up in [true, false] {
+        let store = opened(open).await;
+        clear(&*store).await;
+        let old = filled(&*store, "old").await;
+        filled(&*store.successor().await.expect("there is room"), "abandoned").await;
+        let new = filled(&*store.successor().await.expect("there is room"), "new").await;
+        if given_up {
+            store.condemn().await.expect("a store can be given up");
+        }
+        check(&*store, &old);
+        drop(store);
+        check(&*opened(open).await, if given_up { &new } else { &old });
+    }
 }
 
 async fn a_store_that_is_given_up_is_empty_next_time<F, O>(open: &mut F)

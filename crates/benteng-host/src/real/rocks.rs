@@ -6,7 +6,9 @@
 mod chore; // a thread that takes turns while a store is open
 mod free; // the room of merged tables, given back at a pace
 mod pace; // merges as slow as keeps up
-mod verify; // every block from the device again; and what becomes of a damaged store
+mod settings; // how RocksDB is set, and why
+mod succession; // what becomes of a damaged store
+mod verify; // every block from the device again
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -14,12 +16,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, DBPinnableSlice, DBRawIterator, Env, FlushOptions,
-    Options, ReadOptions, Snapshot, WriteBatch, WriteOptions,
+    DB, DBPinnableSlice, DBRawIterator, FlushOptions, ReadOptions, Snapshot, WriteBatch, WriteOptions,
 };
 
 use self::chore::Chore;
 use self::pace::MergePace;
+pub use self::settings::RocksOptions;
+use self::settings::{SUCCESSOR, database_options};
 use super::pool::{Pace, Pool};
 use crate::{Batch, Error, Fut, Kv, KvView, Op, Result, Step, Verified, Visit};
 
@@ -32,47 +35,9 @@ const OP_OVERHEAD: usize = 12;
 /// Batches up to this are written by whoever asks for it.
 const SMALL_BYTES: usize = 128 << 10;
 const SMALL_OPS: usize = 256;
-/// Flushed tables that are merged at once, by the store's turn: each merge writes the next level anew, and filters keep
-/// reads off the rest.
-const TABLES_MERGED: [u8; 3] = [8, 7, 9];
-/// Flushed tables from which on RocksDB slows writers down.
-const TABLES_SLOWING: u8 = 20;
-/// Bytes of a table that a merge writes, and so of what is freed at once: syncs wait while a device discards it. Twice as
-/// many in each deeper level, which is merged more seldom, so that a large store has no more files than can be open.
-const TABLE_BYTES: u64 = 8 << 20;
-
 /// What a skip scan reads behind a block that the cache lacks. Left to itself, RocksDB takes seeks into neighbouring
 /// blocks for a long scan, and asks the kernel to read ahead though the cache has them.
 const READ_AHEAD: usize = 32 << 10;
-
-/// Threads that flush, and as many that merge. RocksDB has them once for the process: with fewer than there are stores,
-/// one store waits through the pauses of another.
-const BACKGROUND_THREADS: i32 = 4;
-
-/// Memory of a store; the rest of RocksDB's settings follows from what a node needs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RocksOptions {
-    /// Cache of blocks, indexes and filters, in bytes.
-    pub block_cache_bytes: usize,
-    /// All memtables together, in bytes. Larger ones flush less often, and flushes are what
-    /// p99 is made of (research: 64 → 256 MiB took it from 72 to 22 ms).
-    pub write_buffer_bytes: usize,
-    /// Any number, another one for each replica: they flush alike, and would merge their tables at one moment, when a
-    /// quorum waits for the merge. By this they take turns.
-    pub turn: u64,
-}
-
-impl Default for RocksOptions {
-    fn default() -> RocksOptions {
-        RocksOptions { block_cache_bytes: 96 << 20, write_buffer_bytes: 64 << 20, turn: 0 }
-    }
-}
-
-impl RocksOptions {
-    fn tables_merged(&self) -> u8 {
-        TABLES_MERGED[usize::try_from(self.turn % 3).unwrap_or(0)]
-    }
-}
 
 /// An open store. Dropping it writes what is queued, joins its threads and closes the
 /// database; snapshots keep the database (and its lock) open until they are dropped.
@@ -86,6 +51,7 @@ pub struct RocksKv {
     object: Arc<str>,
     path: Arc<PathBuf>,
     condemned: u64,
+    was_damaged: bool,
 }
 
 impl RocksKv {
@@ -93,13 +59,17 @@ impl RocksKv {
     ///
     /// After an unclean end the state is the last flush that returned or a later one, at a
     /// batch boundary.
-    /// A store that was given up ([`Kv::condemn`]) is removed first.
+    /// A store that was given up ([`Kv::condemn`]) makes way for its successor first.
     /// Errors: damage is `InvalidData`, never repaired here; the state is rebuilt from log and peers.
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Arc<RocksKv>> {
         let object: Arc<str> = path.display().to_string().into();
-        let condemned = verify::bury(path).map_err(|e| Error::new("remove damaged store", &object, e))?;
+        let condemned = succession::settle(path).map_err(|e| Error::new("open store", &object, e))?;
+        let was_damaged = succession::is_marked(path);
         let pace = MergePace::default();
-        let opened = database_options(options, pace.clone()).and_then(|options| DB::open(&options, path));
+        let opened = database_options(options, pace.clone()).and_then(|mut options| {
+            options.set_disable_auto_compactions(was_damaged);
+            DB::open(&options, path)
+        });
         let db = Arc::new(opened.map_err(|e| error("open store", &object, e))?);
         let no_thread = |e| Error::new("open store", &object, e);
         let freeing = free::start(path).map_err(no_thread)?;
@@ -113,57 +83,9 @@ impl RocksKv {
             object,
             path: Arc::new(path.to_owned()),
             condemned,
+            was_damaged,
         }))
     }
-}
-
-fn database_options(memory: &RocksOptions, pace: MergePace) -> std::result::Result<Options, rocksdb::Error> {
-    let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
-    table.set_block_size(16 << 10);
-    // A seek walks from the last whole key on, in every table: half the default way, for a hundredth more bytes.
-    table.set_block_restart_interval(8);
-    // A command asks every table for keys that are in none of them: with 10 bits a key, one in five was looked for in vain.
-    table.set_bloom_filter(16.0, false);
-    table.set_cache_index_and_filter_blocks(true);
-    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
-
-    let mut options = Options::default();
-    options.create_if_missing(true);
-    options.set_block_based_table_factory(&table);
-    options.set_paranoid_checks(true);
-    options.set_atomic_flush(true);
-    // Values are sealed: they do not compress. Sealing compresses before.
-    options.set_compression_type(DBCompressionType::None);
-    options.set_bottommost_compression_type(DBCompressionType::None);
-    // Two memtables bound the memory (I7): one filling, one being flushed; then writers stop.
-    options.set_write_buffer_size((memory.write_buffer_bytes / 2).max(1 << 20));
-    options.set_max_write_buffer_number(2);
-    // Most keys that `apply` asks for are not there (a new command's answer, a new object): a filter says
-    // so without a walk through the memtable.
-    options.set_memtable_prefix_bloom_ratio(0.02);
-    options.set_memtable_whole_key_filtering(true);
-    // Spreads write-back, so that a flush does not meet the journal's fsyncs as one burst.
-    options.set_bytes_per_sync(512 << 10);
-    options.set_max_background_jobs(2);
-    let mut env = Env::new()?;
-    env.set_high_priority_background_threads(BACKGROUND_THREADS);
-    env.set_low_priority_background_threads(BACKGROUND_THREADS);
-    options.set_env(&env);
-    options.set_compaction_filter_factory(pace);
-    // With a filter RocksDB would write all tables anew each month, for it to see them.
-    options.set_periodic_compaction_seconds(0);
-    options.set_level_zero_file_num_compaction_trigger(memory.tables_merged().into());
-    options.set_level_zero_slowdown_writes_trigger(TABLES_SLOWING.into());
-    options.set_target_file_size_base(TABLE_BYTES);
-    options.set_target_file_size_multiplier(2);
-    // Else whoever is the last to read merged tables removes them: a thread that serves requests.
-    options.set_avoid_unnecessary_blocking_io(true);
-    options.set_max_open_files(1000);
-    // RocksDB's own text log.
-    options.set_max_log_file_size(4 << 20);
-    options.set_keep_log_file_num(4);
-    Ok(options)
 }
 
 /// RocksDB's error as one of the machine: the kinds that callers tell apart.
@@ -179,6 +101,10 @@ fn kind_of(kind: &rocksdb::ErrorKind, text: &str) -> io::ErrorKind {
     // The C interface gives errno as text alone.
     if text.contains("No space left on device") || text.contains("Disk quota exceeded") {
         return io::ErrorKind::StorageFull;
+    }
+    // A sector that does not come back is damage like any other.
+    if text.contains("While pread") && verify::is_lost(text) {
+        return io::ErrorKind::InvalidData;
     }
     match kind {
         rocksdb::ErrorKind::NotFound => io::ErrorKind::NotFound,
@@ -288,26 +214,28 @@ impl Kv for RocksKv {
 
     fn write(&self, batch: Batch) -> Fut<Result<()>> {
         let (queue, db, object) = (self.writer.queue().clone(), self.db.clone(), self.object.clone());
+        let path = self.path.clone();
         Box::pin(async move {
+            let failed = |e| Error::new("write store", &object, succession::noted(&path, e));
             if is_small(&batch) && queue.is_open() {
                 // To hand it over would take longer than the write itself.
                 match write(&db, &batch, Patience::None) {
                     Err(e) if e.kind() == rocksdb::ErrorKind::Incomplete => {
                         tracing::debug!(store = %object, "a write waits for flushes");
                     }
-                    done => return done.map_err(|e| error("write store", &object, e)),
+                    done => return done.map_err(io_error).map_err(failed),
                 }
             }
             queue
                 .run(Pace::Slow, move || write(&db, &batch, Patience::Endless).map_err(io_error))
                 .await
-                .map_err(|e| Error::new("write store", object, e))
+                .map_err(failed)
         })
     }
 
     fn flush(&self) -> Fut<Result<()>> {
         let (writer, flusher) = (self.writer.queue().clone(), self.flusher.queue().clone());
-        let (db, object) = (self.db.clone(), self.object.clone());
+        let (db, object, path) = (self.db.clone(), self.object.clone(), self.path.clone());
         Box::pin(async move {
             // Through the writer's queue, so that it covers every batch submitted before it;
             // on a thread of its own, so that later batches do not wait for it.
@@ -316,7 +244,7 @@ impl Kv for RocksKv {
                 let pass = move || Ok(slot.run(Pace::Slow, move || flush(&db).map_err(io_error)));
                 writer.run(Pace::Slow, pass).await?.await
             };
-            flushed.await.map_err(|e| Error::new("flush store", object, e))
+            flushed.await.map_err(|e| Error::new("flush store", object, succession::noted(&path, e)))
         })
     }
 
@@ -328,10 +256,26 @@ impl Kv for RocksKv {
         })
     }
 
+    fn was_damaged(&self) -> bool {
+        self.was_damaged
+    }
+
+    fn successor(&self) -> Fut<Result<Arc<dyn Kv>>> {
+        let (queue, object, path) = (self.verifier.queue().clone(), self.object.clone(), self.path.clone());
+        let stored = self.db.property_int_value(rocksdb::properties::LIVE_SST_FILES_SIZE);
+        let open = move || -> io::Result<Arc<dyn Kv>> {
+            let place = succession::place(&path, stored.map_err(io_error)?.unwrap_or(0))?;
+            Ok(RocksKv::open(&place, &SUCCESSOR).map_err(|e| e.source)?)
+        };
+        Box::pin(async move {
+            queue.run(Pace::Slow, open).await.map_err(|e| Error::new("replace store", object, e))
+        })
+    }
+
     fn condemn(&self) -> Fut<Result<()>> {
         let (queue, object, path) = (self.verifier.queue().clone(), self.object.clone(), self.path.clone());
         Box::pin(async move {
-            let condemn = move || verify::condemn(&path);
+            let condemn = move || succession::condemn(&path);
             queue.run(Pace::Slow, condemn).await.map_err(|e| Error::new("give up store", object, e))
         })
     }

@@ -23,8 +23,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i4_rot_beside_the_chunks_is_found_and_mended", &[Bug::ScrubBlind], rot_beside_the_chunks)
         .with(scrubbing),
     Scenario::new("i4_rot_in_a_row_that_nobody_reads", &[Bug::ScrubBlind], rot_in_a_row).with(scrubbing),
-    Scenario::new("s6_rot_in_a_row_of_the_only_node", &[], rot_at_the_only_voter).with(|| few(1)),
-    Scenario::new("s6_rot_in_a_row_beside_a_learner", &[], rot_at_the_only_voter).with(|| few(2)),
+    Scenario::new("s6_rot_in_a_row_of_the_only_node", &[], rot_at_the_only_voter).with(alone),
     Scenario::new("i4_copies_that_only_authentication_tells", &[], copies_that_only_authentication_tells),
     Scenario::new("i4_a_chunk_that_is_gone_everywhere", &[], a_chunk_that_is_gone_everywhere),
     Scenario::new("i4_a_read_follows_a_chunk_that_moves", &[], a_read_follows_a_chunk_that_moves)
@@ -35,8 +34,8 @@ fn scrubbing() -> Plan {
     Plan { scrub: Duration::from_secs(20), log_segment: 128 << 10, ..Plan::calm() }
 }
 
-fn few(founders: u64) -> Plan {
-    Plan { founders, log_keep: 10, ..scrubbing() }
+fn alone() -> Plan {
+    Plan { founders: 1, log_keep: 10, ..scrubbing() }
 }
 
 fn small_chunk_segments() -> Plan {

@@ -104,7 +104,7 @@ impl CompactionFilter for Merge {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{RocksOptions, TABLES_MERGED, TABLES_SLOWING, database_options};
+    use super::super::settings::{RocksOptions, TABLES_MERGED, TABLES_SLOWING, database_options};
     use super::*;
 
     fn merge(backlog: u64) -> Merge {

@@ -42,7 +42,11 @@ fn crash_copy(from: &Path, to: &Path) {
         let before = listing(from);
         fs::create_dir(to).expect("creates");
         for (name, _) in before.iter().filter(|(name, _)| name != "LOCK") {
-            let _ = fs::copy(from.join(name), to.join(name));
+            if from.join(name).is_dir() {
+                crash_copy(&from.join(name), &to.join(name));
+            } else {
+                let _ = fs::copy(from.join(name), to.join(name));
+            }
         }
         if listing(from) == before {
             return;
@@ -273,6 +277,29 @@ async fn i4_verification_reads_the_files_again_and_finds_what_a_cache_hides() {
 }
 
 #[tokio::test]
+async fn s6_a_merge_that_meets_damage_is_not_begun_again() {
+    let dir = temp();
+    let path = dir.path().join("store");
+    let tables = async |store: &RocksKv, count: u8| {
+        for n in 0..count {
+            store.write(put("a", vec![n; 50_000])).await?;
+            store.flush().await?;
+        }
+        Ok::<(), Error>(())
+    };
+    let store = RocksKv::open(&path, &small()).expect("opens");
+    tables(&store, 1).await.expect("it is sound");
+    assert_eq!((flip_tables(&path), store.was_damaged()), (1, false));
+    // More than RocksDB takes without a merge.
+    let e = tables(&store, 50).await.expect_err("the merge stops all writes");
+    assert_eq!(e.source.kind(), io::ErrorKind::InvalidData, "{e}");
+    drop(store);
+    let store = RocksKv::open(&path, &small()).expect("opens");
+    tables(&store, 50).await.expect("it takes writes again");
+    assert!(store.was_damaged());
+}
+
+#[tokio::test]
 async fn a_store_that_was_given_up_is_empty_at_the_next_start_and_counted() {
     let dir = temp();
     let path = dir.path().join("store");
@@ -327,6 +354,8 @@ fn kinds_of_errors_that_callers_tell_apart() {
             io::ErrorKind::StorageFull,
         ),
         (Rocks::IOError, "IO error: Input/output error", io::ErrorKind::Other),
+        (Rocks::IOError, "While pread offset 0 len 9: 7.sst: Input/output error", io::ErrorKind::InvalidData),
+        (Rocks::IOError, "While fdatasync: 7.sst: Input/output error", io::ErrorKind::Other),
         (Rocks::Corruption, "Corruption: block checksum mismatch", io::ErrorKind::InvalidData),
     ];
     for (kind, text, want) in rows {

@@ -1,4 +1,4 @@
-//! Every block of a store from its files again, and the end of a store that is damaged.
+//! Every block of a store from its files again.
 //!
 //! RocksDB verifies what it reads, and reads what is asked for often from its cache: what rots beneath stays
 //! unseen. So the files are opened a second time, read-only and past all caches, and read from end to end. Blocks that
@@ -6,7 +6,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,8 +16,6 @@ use rocksdb::{BlockBasedOptions, DB, ErrorKind, Options, ReadOptions};
 use crate::Verified;
 use crate::real::disk::can_bypass;
 
-/// In a store that was given up.
-const MARK: &str = "CONDEMNED";
 /// Tries until damage is believed, and the pause between them: a file that a compaction drops while it is being
 /// opened looks like a damaged store for a moment.
 const TRIES: u32 = 5;
@@ -48,12 +46,17 @@ pub(super) fn read_again(path: &Path, after: Option<&[u8]>, budget: u64) -> io::
                 tried += 1;
                 std::thread::sleep(PAUSE);
             }
-            Err(e) if LOST.iter().any(|text| AsRef::<str>::as_ref(&e).contains(text)) => {
+            Err(e) if is_lost(e.as_ref()) => {
                 return Err(io::Error::new(io::ErrorKind::InvalidData, e));
             }
             ended => return ended.map_err(super::io_error),
         }
     }
+}
+
+/// Whether the text of an error says that stored bytes do not come back.
+pub(super) fn is_lost(error: &str) -> bool {
+    LOST.iter().any(|text| error.contains(text))
 }
 
 /// Takes the list of tables, and the file that names it, out of the page cache: RocksDB reads only tables past it.
@@ -99,52 +102,4 @@ fn once(
     }
     // An iterator ends at an error too.
     iter.status().map(|()| done)
-}
-
-/// Beside a store: how often one was given up here, in decimal.
-fn count_path(path: &Path) -> PathBuf {
-    beside(path, "condemned")
-}
-
-fn beside(path: &Path, what: &str) -> PathBuf {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".");
-    name.push(what);
-    path.with_file_name(name)
-}
-
-fn write_durably(path: &Path, text: &str) -> io::Result<()> {
-    fs::write(path, text)?;
-    File::open(path)?.sync_all()?;
-    match path.parent() {
-        Some(dir) if !dir.as_os_str().is_empty() => File::open(dir)?.sync_all(),
-        _ => Ok(()),
-    }
-}
-
-/// Marks the store in `path`: whoever opens it next finds it empty.
-pub(super) fn condemn(path: &Path) -> io::Result<()> {
-    write_durably(&path.join(MARK), "this store is damaged and is removed when it is opened next\n")
-}
-
-/// Removes a store that was given up; returns how often that has happened here.
-pub(super) fn bury(path: &Path) -> io::Result<u64> {
-    let counted = match fs::read_to_string(count_path(path)) {
-        Ok(text) => text.trim().parse().unwrap_or(0),
-        Err(e) if e.kind() == io::ErrorKind::NotFound => 0,
-        Err(e) => return Err(e),
-    };
-    let grave = beside(path, "gone");
-    let times = if path.join(MARK).exists() {
-        write_durably(&count_path(path), &format!("{}\n", counted + 1))?;
-        // Under another name first: a removal that a crash cuts off must not leave half a store.
-        fs::rename(path, &grave)?;
-        counted + 1
-    } else {
-        counted
-    };
-    match fs::remove_dir_all(&grave) {
-        Err(e) if e.kind() != io::ErrorKind::NotFound => Err(e),
-        _ => Ok(times),
-    }
 }

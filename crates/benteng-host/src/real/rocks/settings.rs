@@ -1,0 +1,96 @@
+//! How RocksDB is set for a node, and why.
+
+use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, Env, Options};
+
+use super::pace::MergePace;
+
+/// Flushed tables that are merged at once, by the store's turn: each merge writes the next level anew, and filters keep
+/// reads off the rest.
+pub(super) const TABLES_MERGED: [u8; 3] = [8, 7, 9];
+/// Flushed tables from which on RocksDB slows writers down.
+pub(super) const TABLES_SLOWING: u8 = 20;
+/// Bytes of a table that a merge writes, and so of what is freed at once: syncs wait while a device discards it. Twice as
+/// many in each deeper level, which is merged more seldom, so that a large store has no more files than can be open.
+const TABLE_BYTES: u64 = 8 << 20;
+
+/// Threads that flush, and as many that merge. RocksDB has them once for the process: with fewer than there are stores,
+/// one store waits through the pauses of another.
+const BACKGROUND_THREADS: i32 = 4;
+
+/// Memory of a successor while it is filled: that comes on top of the node's own, and nobody reads it.
+pub(super) const SUCCESSOR: RocksOptions =
+    RocksOptions { block_cache_bytes: 1 << 20, write_buffer_bytes: 32 << 20, turn: 0 };
+
+/// Memory of a store; the rest of RocksDB's settings follows from what a node needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RocksOptions {
+    /// Cache of blocks, indexes and filters, in bytes.
+    pub block_cache_bytes: usize,
+    /// All memtables together, in bytes. Larger ones flush less often, and flushes are what
+    /// p99 is made of (research: 64 → 256 MiB took it from 72 to 22 ms).
+    pub write_buffer_bytes: usize,
+    /// Any number, another one for each replica: they flush alike, and would merge their tables at one moment, when a
+    /// quorum waits for the merge. By this they take turns.
+    pub turn: u64,
+}
+
+impl Default for RocksOptions {
+    fn default() -> RocksOptions {
+        RocksOptions { block_cache_bytes: 96 << 20, write_buffer_bytes: 64 << 20, turn: 0 }
+    }
+}
+
+impl RocksOptions {
+    pub(super) fn tables_merged(&self) -> u8 {
+        TABLES_MERGED[usize::try_from(self.turn % 3).unwrap_or(0)]
+    }
+}
+
+pub(super) fn database_options(memory: &RocksOptions, pace: MergePace) -> Result<Options, rocksdb::Error> {
+    let mut table = BlockBasedOptions::default();
+    table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
+    table.set_block_size(16 << 10);
+    // A seek walks from the last whole key on, in every table: half the default way, for a hundredth more bytes.
+    table.set_block_restart_interval(8);
+    // A command asks every table for keys that are in none of them: with 10 bits a key, one in five was looked for in vain.
+    table.set_bloom_filter(16.0, false);
+    table.set_cache_index_and_filter_blocks(true);
+    table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+
+    let mut options = Options::default();
+    options.create_if_missing(true);
+    options.set_block_based_table_factory(&table);
+    options.set_paranoid_checks(true);
+    options.set_atomic_flush(true);
+    // Values are sealed: they do not compress. Sealing compresses before.
+    options.set_compression_type(DBCompressionType::None);
+    options.set_bottommost_compression_type(DBCompressionType::None);
+    // Two memtables bound the memory (I7): one filling, one being flushed; then writers stop.
+    options.set_write_buffer_size((memory.write_buffer_bytes / 2).max(1 << 20));
+    options.set_max_write_buffer_number(2);
+    // Most keys that `apply` asks for are not there (a new command's answer, a new object): a filter says
+    // so without a walk through the memtable.
+    options.set_memtable_prefix_bloom_ratio(0.02);
+    options.set_memtable_whole_key_filtering(true);
+    // Spreads write-back, so that a flush does not meet the journal's fsyncs as one burst.
+    options.set_bytes_per_sync(512 << 10);
+    options.set_max_background_jobs(2);
+    let mut env = Env::new()?;
+    env.set_high_priority_background_threads(BACKGROUND_THREADS);
+    env.set_low_priority_background_threads(BACKGROUND_THREADS);
+    options.set_env(&env);
+    options.set_compaction_filter_factory(pace);
+    // With a filter RocksDB would write all tables anew each month, for it to see them.
+    options.set_periodic_compaction_seconds(0);
+    options.set_level_zero_file_num_compaction_trigger(memory.tables_merged().into());
+    options.set_level_zero_slowdown_writes_trigger(TABLES_SLOWING.into());
+    options.set_target_file_size_base(TABLE_BYTES);
+    options.set_target_file_size_multiplier(2);
+    // Else whoever is the last to read merged tables removes them: a thread that serves requests.
+    options.set_avoid_unnecessary_blocking_io(true);
+    options.set_max_open_files(1000);
+    // RocksDB's own text log.
+    options.set_max_log_file_size(4 << 20);
+    options.set_keep_log_file_num(4);
+    Ok(options)
+}

@@ -1,0 +1,101 @@
+"""Flipped bits in the tables of the ordered store: no state is given up before a whole one is there (S6, decision 0029)."""
+
+import os
+import signal
+
+import pytest
+from botocore.exceptions import ClientError
+from processes import Site, until
+
+BODIES = {f"k{n}": os.urandom(8000) for n in range(100)}
+
+
+@pytest.fixture
+def site(binary, tmp_path):
+    with Site(binary, tmp_path) as site:
+        yield site
+
+
+def filled_and_stopped(site, *others):
+    client = site.found().s3()
+    site.grown(*others)
+    client.create_bucket(Bucket="arsip")
+    for key, body in BODIES.items():
+        client.put_object(Bucket="arsip", Key=key, Body=body)
+    nodes = list(site.nodes.values())
+    for node in nodes:
+        assert node.s3().list_objects_v2(Bucket="arsip")["KeyCount"] == len(BODIES)
+    for node in nodes:
+        node.end(signal.SIGTERM)
+    return nodes
+
+
+def flip(node, share):
+    """One bit, so far into the largest table: most of that is the bodies."""
+    table = max((node.data_dir / "kv").glob("*.sst"), key=lambda file: file.stat().st_size)
+    stored = bytearray(table.read_bytes())
+    stored[int(len(stored) * share)] ^= 1
+    table.write_bytes(stored)
+
+
+def serve(*nodes):
+    """Starts whichever does not run, as systemd does. Whether all are ready."""
+    for node in nodes:
+        if node.process and node.process.poll() is not None:
+            node.end()
+        if not node.process:
+            node.start()
+    return all(node.says_ready() for node in nodes)
+
+
+def unreadable(node):
+    client, refused = node.s3(), 0
+    for key, body in BODIES.items():
+        try:
+            assert client.get_object(Bucket="arsip", Key=key)["Body"].read() == body
+        except ClientError as error:
+            assert error.response["Error"]["Code"] == "InternalError"
+            refused += 1
+    return refused
+
+
+@pytest.mark.parametrize("others", [("second",), ("second", "third")])
+def test_states_that_are_all_damaged_mend_each_other(site, others):
+    nodes = filled_and_stopped(site, *others)
+    for node, share in zip(nodes, (0.3, 0.5, 0.7)):
+        flip(node, share)
+
+    def mended():
+        if not serve(*nodes):
+            return False
+        # A node may end while it is asked.
+        site.run("scrub", "run", code=(0, 1))
+        return all((node.data_dir / "kv.condemned").exists() for node in nodes)
+
+    until("a new state on every node", mended)
+    until("all nodes", lambda: serve(*nodes))
+    site.whole(len(nodes))
+    assert [unreadable(node) for node in nodes] == [0] * len(nodes)
+
+
+def test_the_last_survivor_keeps_its_damaged_state_and_goes_on_alone(site):
+    first, *_ = filled_and_stopped(site, "second", "third")
+    flip(first, 0.5)
+    site.run("recover", "--config", str(first.file), "--accept-loss", via=first)
+    until("the survivor", lambda: serve(first))
+    assert 1 <= unreadable(first) <= 3
+    findings = site.json("site", "doctor", via=first, code=1)["findings"]
+    assert any(f["check"] == "state" and f["level"] == "problem" for f in findings)
+
+
+def test_a_merge_that_meets_damage_does_not_end_the_node_for_good(site):
+    (first,) = filled_and_stopped(site)
+    flip(first, 0.5)
+    # Each life leaves two tables or more, and nine at most are merged.
+    for _ in range(6):
+        until("the node", lambda: serve(first), patience=60)
+        first.end(signal.SIGTERM)
+    until("the node", lambda: serve(first))
+    assert (first.data_dir / "kv" / "DAMAGED").exists()
+    first.s3().put_object(Bucket="arsip", Key="after", Body=b"the merge")
+    assert 1 <= unreadable(first) <= 3
