@@ -99,3 +99,19 @@ def test_a_merge_that_meets_damage_does_not_end_the_node_for_good(site):
     assert (first.data_dir / "kv" / "DAMAGED").exists()
     first.s3().put_object(Bucket="arsip", Key="after", Body=b"the merge")
     assert 1 <= unreadable(first) <= 3
+
+
+def test_a_single_node_whose_index_of_chunks_is_damaged_loses_nothing(site):
+    first = site.found()
+    client, body = first.s3(), os.urandom(9000)
+    client.create_bucket(Bucket="arsip")
+    # The index comes first in a table: enough of it for a block that holds nothing else.
+    keys = [f"k{n}" for n in range(400)]
+    for key in keys:
+        client.put_object(Bucket="arsip", Key=key, Body=body)
+    first.end(signal.SIGTERM)
+    flip(first, 0.001)
+    assert "a whole one stands ready" in site.run("server", "--config", str(first.file), code=1, via=first)
+    until("the node", lambda: serve(first))
+    client = first.s3()
+    assert all(client.get_object(Bucket="arsip", Key=key)["Body"].read() == body for key in keys)

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use benteng_journal::SegmentNo;
-use benteng_meta::ids::ChunkId;
+use benteng_meta::ids::{ChunkId, StoreId};
 
 /// A request to the chunk store failed.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +86,14 @@ pub enum Error {
         path: PathBuf,
         /// What is wrong with it.
         why: &'static str,
+    },
+    /// The index cannot be read at a start. The chunks are there: on an ordered store without it, it is built anew.
+    #[error("the index of chunks is damaged: {source}")]
+    Index {
+        /// Whose index it is.
+        store: StoreId,
+        /// What the ordered store said.
+        source: benteng_host::Error,
     },
     /// The store was closed, or its process is going down.
     #[error("the chunk store has stopped; restart the node")]

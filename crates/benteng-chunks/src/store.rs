@@ -89,7 +89,7 @@ impl Store {
     /// Opens or creates the store in `dir`, with its index under `c/` in `kv`. A missing or
     /// older index is caught up from the journal.
     ///
-    /// Errors: `Journal(Damaged)` if the journal's head or end is missing, `Identity`; lost
+    /// Errors: `Journal(Damaged)` if the journal's head or end is missing, `Identity`, `Index`; lost
     /// stretches inside are counted in [`Store::usage`] and left to repair.
     pub fn open(
         host: Host,
@@ -119,7 +119,12 @@ impl Store {
             let (journal, _) =
                 Journal::open(host.clone(), dir.clone(), id.0, journal_options, cipher, &mut ignore).await?;
             let (journal, index) = (Arc::new(journal), Arc::new(Index::new(kv.clone(), id)));
-            let damaged = catch_up(&journal, &index).await?.len() as u64;
+            let damaged = match catch_up(&journal, &index).await {
+                Err(Error::Io(source)) if source.source.kind() == std::io::ErrorKind::InvalidData => {
+                    return Err(Error::Index { store: id, source });
+                }
+                caught_up => caught_up?.len() as u64,
+            };
             let reserve = Reserve::new(host.clone(), dir, options.reserve_permille, options.resume_permille);
             reserve.look().await?;
             let pipeline = Pipeline::start(&host, journal.clone(), index.clone());

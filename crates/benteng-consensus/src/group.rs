@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
 use benteng_host::{Fut, Host, Kv, KvView, Mono, Neighbours, Task};
-use benteng_keys::{RecordKeys, RootKey};
+use benteng_keys::RootKey;
 use benteng_meta::ids::*;
 use benteng_meta::{Answer, Command};
 use benteng_rpc::Rpc;
@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 use crate::agreed::Agreed;
 use crate::clock::SiteClock;
 use crate::fetch::Fetcher;
-use crate::log::{LogCipher, LogOptions, LogStore};
+use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::network::Network;
 use crate::notices::Awaited;
@@ -215,14 +215,9 @@ impl Group {
     }
 
     async fn open(options: GroupOptions) -> Result<Group> {
-        let GroupOptions { host, dir, root, store, me, group, rpc, epoch, log_keep, .. } = options.clone();
+        let GroupOptions { host, me, group, rpc, epoch, log_keep, .. } = options.clone();
         let registration = runtime::register(host.clone());
-        let log_options =
-            LogOptions { segment_bytes: options.segment_bytes, cache_bytes: options.cache_bytes };
-        let cipher = Arc::new(LogCipher(RecordKeys::new(&root, store.0, "log")));
-        let (mut log, opened) = LogStore::open(&host, dir, store.0, &log_options, cipher)
-            .await
-            .map_err(|e| Error::Stopped(e.to_string()))?;
+        let (mut log, opened) = restore::log(&options).await?;
         let state = restore::state(&options, &mut log, &opened).await?;
         if let Some(address) = &options.alone {
             let failed = |e: std::io::Error| Error::Stopped(format!("the Raft log cannot be written: {e}"));

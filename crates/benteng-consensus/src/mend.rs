@@ -7,16 +7,17 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::sleep;
+use benteng_host::{Batch, Fut, sleep};
 use benteng_meta::ids::NodeId;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::Error;
 use crate::damage::Damage;
 use crate::fetch::{Fetcher, Offer};
-use crate::group::{GroupOptions, Inner};
+use crate::group::{Group, GroupOptions, Inner};
 use crate::log::LogStore;
+use crate::snapshot::Sessions;
 use crate::state::State;
+use crate::{Error, restore, runtime};
 
 /// Between two looks for damage, and between two attempts at least.
 const TURN: Duration = Duration::from_secs(1);
@@ -60,17 +61,50 @@ pub(crate) async fn run(inner: Weak<Inner>, options: GroupOptions) {
     }
 }
 
-/// Mends a state that does not open for `damage`; waits until peers give one. Returns why the start ends all the same.
-pub(crate) async fn at_start(options: &GroupOptions, log: &LogStore, damage: &Error) -> Error {
-    let (peers, mut mender) = (options.others(), Mender::new(options));
-    if peers.is_empty() {
-        return Error::Stopped(format!("S6: {damage}, and no other node has the state; {KEPT}"));
+impl Group {
+    /// In the place of [`Group::start`], for whoever has met `damage` in the ordered store beside the group's rows:
+    /// replaces the store by one that holds those rows alone. Waits for peers, if it needs them.
+    ///
+    /// Returns why this start ends: the next one finds the new store, or what has kept it from being made.
+    pub fn mend(options: GroupOptions, damage: String) -> Fut<Error> {
+        Box::pin(async move {
+            let _registration = runtime::register(options.host.clone());
+            let mended = async {
+                let (mut log, opened) = restore::log(&options).await?;
+                let state = restore::state(&options, &mut log, &opened).await?;
+                Ok(at_start(&options, &log, Some(&state), &damage).await)
+            };
+            mended.await.unwrap_or_else(|failure| failure)
+        })
     }
-    tracing::error!(error = %damage, "the state is damaged; one is taken from the peers before raft starts");
-    while let Err(pause) = mender.attempt(options.fetcher(), &peers, log).await {
-        sleep(&*options.host.clock, pause).await;
+}
+
+/// Mends a store whose `damage` keeps the node from starting; `own`: its state, if that opens. Waits for peers, if it has
+/// any. Returns why the start ends all the same.
+pub(crate) async fn at_start(
+    options: &GroupOptions,
+    log: &LogStore,
+    own: Option<&State>,
+    damage: &str,
+) -> Error {
+    if options.kv.write(Batch::default()).await.is_err() {
+        // A merge has met it. The next start begins none, and serves; who waits here gives no rows to anybody.
+        return Error::Stopped(format!("S6: {damage}; start the node again"));
     }
-    Error::Stopped(MENDED.to_owned())
+    tracing::error!(error = damage, "the ordered store is damaged; another one is made before raft starts");
+    let (sessions, mut mender) = (Sessions::new(options.host.clone()), Mender::new(options));
+    let nodes: Vec<NodeId> = options.others().into_iter().chain(own.map(|_| options.me)).collect();
+    loop {
+        let mut fetcher = options.fetcher();
+        fetcher.own = own.map(|state| (&*sessions, state));
+        match mender.attempt(fetcher, &nodes, log).await {
+            Ok(()) => return Error::Stopped(MENDED.to_owned()),
+            Err(_) if options.others().is_empty() => {
+                return Error::Stopped(format!("S6: {damage}, and no other node has the state; {KEPT}"));
+            }
+            Err(pause) => sleep(&*options.host.clock, pause).await,
+        }
+    }
 }
 
 struct Mender<'a> {

@@ -1,16 +1,18 @@
-//! The state on which Raft starts. A node whose state is missing, or older than what its log has purged, takes a snapshot
+//! Log and state on which Raft starts. A node whose state is missing, or older than what its log has purged, takes a snapshot
 //! from its peers *before* that (S5): openraft would take the hole for a mistake of ours, or start from nothing.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use benteng_host::sleep;
+use benteng_keys::RecordKeys;
 use benteng_meta::{NodeRow, key, query};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
 use crate::check::{Checked, check};
 use crate::damage::Damage;
 use crate::group::GroupOptions;
-use crate::log::{LogOpened, LogStore};
+use crate::log::{LogCipher, LogOpened, LogOptions, LogStore};
 use crate::state::State;
 use crate::types::LogId;
 use crate::{Error, Result, mend};
@@ -20,13 +22,23 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Rounds between two words about it.
 const ROUNDS_TOLD: u32 = 10;
 
+/// Opens the log. Errors: `Stopped` with what to do.
+pub(crate) async fn log(options: &GroupOptions) -> Result<(LogStore, LogOpened)> {
+    let GroupOptions { host, dir, root, store, .. } = options;
+    let sizes = LogOptions { segment_bytes: options.segment_bytes, cache_bytes: options.cache_bytes };
+    let cipher = Arc::new(LogCipher(RecordKeys::new(root, store.0, "log")));
+    LogStore::open(host, dir.clone(), store.0, &sizes, cipher)
+        .await
+        .map_err(|e| Error::Stopped(e.to_string()))
+}
+
 /// Opens the state and holds it against the log (S3). Waits for peers, if it needs them.
 ///
 /// Errors: `Stopped` with what to do; `State`.
 pub(crate) async fn state(options: &GroupOptions, log: &mut LogStore, opened: &LogOpened) -> Result<State> {
     let damage = Damage::default();
     let state = match open(options, damage.clone()).await {
-        Err(e) if damage.is_met() => return Err(mend::at_start(options, log, &e).await),
+        Err(e) if damage.is_met() => return Err(mend::at_start(options, log, None, &e.to_string()).await),
         state => state?,
     };
     if let Checked::StateLost(why) = check(log, opened, &state.standing()).await? {

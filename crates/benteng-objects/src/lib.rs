@@ -45,6 +45,7 @@ mod limits; // every bound in one place
 mod loops; // the loops of a node
 mod node; // one node, put together
 mod objects; // the handle that doors use
+mod opening; // chunk store and group, on one ordered store
 mod pace; // how slowly a client may send
 mod peers; // addresses of the other nodes
 mod places; // who holds which group, read once

@@ -34,7 +34,7 @@ use crate::service::StoreService;
 use crate::spool::Spools;
 use crate::strays::Strays;
 use crate::tend::Own;
-use crate::{Error, Objects, Result, elsewhere, loops};
+use crate::{Error, Objects, Result, elsewhere, loops, opening};
 
 /// Changes the sizes of a Raft group.
 pub type GroupSizes = Box<dyn FnOnce(GroupOptions) -> GroupOptions + Send>;
@@ -164,7 +164,7 @@ impl Node {
         let failed =
             |what: &str, e: &dyn std::fmt::Display| Error::Unavailable { why: format!("{what}: {e}") };
         let opened = Store::open(host.clone(), dir.join("chunks"), kv.clone(), options.store_options).await;
-        let store = Arc::new(opened.map_err(|e| failed("the chunk store does not open", &e))?);
+        let store_id = opening::store_id(&opened)?;
         let router = Arc::new(Router::default());
         let rpc = Rpc::new(host.clone(), me, secure.clone(), router.clone(), options.rpc_limits);
         let book = PeerBook::open(&host, &dir, &rpc, peers).await;
@@ -174,10 +174,11 @@ impl Node {
             doors.rpc = server.local_addr().to_owned();
         }
         let keys = Keys::new(&root);
-        let mut group = GroupOptions::new(host.clone(), dir.join("raft"), kv, root, store.id(), rpc.clone());
+        let mut group = GroupOptions::new(host.clone(), dir.join("raft"), kv, root, store_id, rpc.clone());
         group.peers = book.nodes();
         group.epoch = options.epoch;
-        let group = Group::start((options.group_options)(group)).await?;
+        let (store, group) = opening::with_group(opened, (options.group_options)(group)).await?;
+        let store = Arc::new(store);
         if let Err(e) = elsewhere::look(&host, &group, me, &doors.rpc, &*secure).await {
             group.stop().await;
             return Err(e);

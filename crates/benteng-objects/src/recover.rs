@@ -9,7 +9,7 @@ use benteng_meta::{Command, query};
 use benteng_rpc::Rpc;
 
 use crate::router::Router;
-use crate::{Error, NodeOptions, Result};
+use crate::{Error, NodeOptions, Result, opening};
 
 /// Makes the node of `options` the only one of its site. Returns the new recovery epoch.
 ///
@@ -19,16 +19,16 @@ pub async fn recover(options: NodeOptions) -> Result<u64> {
     let NodeOptions { host, dir, kv, root, me, secure, mut doors, rpc_listen, .. } = options;
     let failed = |what: &str, e: &dyn std::fmt::Display| Error::Unavailable { why: format!("{what}: {e}") };
     let opened = Store::open(host.clone(), dir.join("chunks"), kv.clone(), options.store_options).await;
-    let store = opened.map_err(|e| failed("the chunk store does not open", &e))?;
+    let store_id = opening::store_id(&opened)?;
     // It listens nowhere: whoever is left of the old membership gets no word in.
     let rpc = Rpc::new(host.clone(), me, secure, Arc::new(Router::default()), options.rpc_limits);
     if doors.rpc.is_empty() {
         doors.rpc = rpc_listen;
     }
-    let group = GroupOptions::new(host, dir.join("raft"), kv, root, store.id(), rpc);
+    let group = GroupOptions::new(host, dir.join("raft"), kv, root, store_id, rpc);
     let mut group = (options.group_options)(group);
     group.alone = Some(doors.rpc);
-    let group = Group::start(group).await?;
+    let (store, group) = opening::with_group(opened, group).await?;
     let done = go_on(&group, me).await;
     group.stop().await;
     let closed = store.close().await;

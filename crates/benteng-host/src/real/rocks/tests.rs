@@ -293,6 +293,7 @@ async fn s6_a_merge_that_meets_damage_is_not_begun_again() {
     // More than RocksDB takes without a merge.
     let e = tables(&store, 50).await.expect_err("the merge stops all writes");
     assert_eq!(e.source.kind(), io::ErrorKind::InvalidData, "{e}");
+    store.write(Batch::default()).await.expect_err("by this a start tells it from damage that a reader met");
     drop(store);
     let store = RocksKv::open(&path, &small()).expect("opens");
     tables(&store, 50).await.expect("it takes writes again");
