@@ -75,7 +75,6 @@ groups:
       - alert: BentengStateDamaged
         expr: >-
           benteng_kv_bears_damage > 0
-        for: 2m
         labels:
           severity: critical
         annotations:
