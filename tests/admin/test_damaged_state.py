@@ -115,3 +115,24 @@ def test_a_single_node_whose_index_of_chunks_is_damaged_loses_nothing(site):
     until("the node", lambda: serve(first))
     client = first.s3()
     assert all(client.get_object(Bucket="arsip", Key=key)["Body"].read() == body for key in keys)
+
+
+def test_a_flipped_length_in_the_list_of_tables_costs_the_only_node_no_table(site):
+    (node,) = filled_and_stopped(site)
+    tables = set((node.data_dir / "kv").glob("*.sst"))
+    (manifest,) = (node.data_dir / "kv").glob("MANIFEST-*")
+    sound, at, lengths = manifest.read_bytes(), 0, {}
+    # A record: four bytes of checksum, two of length, one of type. The longest names a table.
+    while at < len(sound):
+        lengths[at] = int.from_bytes(sound[at + 4:at + 6], "little")
+        at += 7 + lengths[at]
+    rotten = bytearray(sound)
+    rotten[max(lengths, key=lengths.get) + 5] ^= 0x10
+    manifest.write_bytes(rotten)
+    node.start()
+    until("its start or its end", lambda: node.process.poll() is not None or node.says_ready())
+    assert tables <= set((node.data_dir / "kv").glob("*.sst"))
+    assert node.process.poll() and "the list of tables is damaged" in node.said()
+    manifest.write_bytes(sound)
+    until("the node", lambda: serve(node))
+    assert unreadable(node) == 0

@@ -5,6 +5,7 @@
 
 mod chore; // a thread that takes turns while a store is open
 mod free; // the room of merged tables, given back at a pace
+mod manifest; // the list of tables, checked before RocksDB trusts it
 mod pace; // merges as slow as keeps up
 mod settings; // how RocksDB is set, and why
 mod succession; // what becomes of a damaged store
@@ -64,6 +65,9 @@ impl RocksKv {
     pub fn open(path: &Path, options: &RocksOptions) -> Result<Arc<RocksKv>> {
         let object: Arc<str> = path.display().to_string().into();
         let condemned = succession::settle(path).map_err(|e| Error::new("open store", &object, e))?;
+        if path.join(manifest::CURRENT).exists() {
+            manifest::check(path).map_err(|e| Error::new("open store", &object, e))?;
+        }
         let was_damaged = succession::is_marked(path);
         let pace = MergePace::default();
         let opened = database_options(options, pace.clone()).and_then(|mut options| {

@@ -12,6 +12,8 @@ pub(super) const TABLES_SLOWING: u8 = 20;
 /// Bytes of a table that a merge writes, and so of what is freed at once: syncs wait while a device discards it. Twice as
 /// many in each deeper level, which is merged more seldom, so that a large store has no more files than can be open.
 const TABLE_BYTES: u64 = 8 << 20;
+/// A command asks every table for keys that are in none of them: with 10 bits a key, one in five was looked for in vain.
+pub(super) const FILTER_BITS: f64 = 16.0;
 
 /// Threads that flush, and as many that merge. RocksDB has them once for the process: with fewer than there are stores,
 /// one store waits through the pauses of another.
@@ -52,8 +54,7 @@ pub(super) fn database_options(memory: &RocksOptions, pace: MergePace) -> Result
     table.set_block_size(16 << 10);
     // A seek walks from the last whole key on, in every table: half the default way, for a hundredth more bytes.
     table.set_block_restart_interval(8);
-    // A command asks every table for keys that are in none of them: with 10 bits a key, one in five was looked for in vain.
-    table.set_bloom_filter(16.0, false);
+    table.set_bloom_filter(FILTER_BITS, false);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
 

@@ -1,0 +1,101 @@
+//! A bit flips in each byte of a small store in turn.
+
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+
+use super::*;
+use crate::real::rocks::{RocksKv, RocksOptions};
+use crate::{Batch, Kv, Op};
+
+/// A closed store of two tables; the newer one deletes a range of the older, in which values have `deleted` bytes.
+async fn store(deleted: usize) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().expect("tests have a temporary directory");
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let put = |key: &'static str, len| Op::Put(key.into(), vec![7; len].into());
+    let older = vec![put("a", 9), put("b", deleted), put("c", deleted), put("d", deleted), put("y", 9)];
+    for ops in [older, vec![Op::DeleteRange("b".into(), "x".into()), put("z", 9)]] {
+        store.write(Batch { ops }).await.expect("writes");
+        store.flush().await.expect("flushes");
+    }
+    dir
+}
+
+fn files(dir: &Path, named: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(dir).expect("lists").map(|entry| entry.expect("lists"));
+    let found = all.filter(|entry| entry.file_name().to_string_lossy().contains(named));
+    let found: Vec<PathBuf> = found.map(|entry| entry.path()).collect();
+    assert!(!found.is_empty(), "no {named}");
+    found
+}
+
+fn flip(path: &Path, bit: u64) {
+    let file = File::options().read(true).write(true).open(path).expect("opens");
+    let mut byte = [0];
+    file.read_exact_at(&mut byte, bit / 8).expect("reads");
+    file.write_all_at(&[byte[0] ^ (1 << (bit % 8))], bit / 8).expect("writes");
+}
+
+/// Flips every `step`-th bit of the files so named, one at a time.
+fn assert_all_found(dir: &Path, named: &str, step: usize) {
+    let (mut missed, mut flipped) = (Vec::new(), 0);
+    for path in files(dir, named) {
+        for bit in (0..8 * fs::metadata(&path).expect("is there").len()).step_by(step) {
+            flip(&path, bit);
+            flipped += 1;
+            match once(dir, None, u64::MAX) {
+                Err(e) if e.kind() == io::ErrorKind::InvalidData => {}
+                other => missed.push((bit / 8, other.err().map(|e| e.to_string()))),
+            }
+            flip(&path, bit);
+        }
+    }
+    assert!(missed.is_empty(), "{} of {flipped} bits in {named} are not damage: {missed:?}", missed.len());
+    once(dir, None, u64::MAX).expect("sound again");
+}
+
+#[tokio::test]
+async fn i4_a_flip_anywhere_in_a_table_is_found() {
+    assert_all_found(store(9).await.path(), ".sst", 7);
+}
+
+#[tokio::test]
+async fn i4_a_flip_beneath_a_deleted_range_is_found() {
+    assert_all_found(store(20_000).await.path(), ".sst", 9001);
+}
+
+#[tokio::test]
+async fn i4_any_flip_in_the_list_of_tables_is_found() {
+    let dir = store(9).await;
+    assert_all_found(dir.path(), "MANIFEST", 1);
+    assert_all_found(dir.path(), "CURRENT", 1);
+}
+
+#[tokio::test]
+async fn i4_a_start_removes_no_table_for_a_flip_in_their_list() {
+    let dir = store(9).await;
+    let manifest = files(dir.path(), "MANIFEST").remove(0);
+    for bit in (0..8 * fs::metadata(&manifest).expect("is there").len()).rev() {
+        flip(&manifest, bit);
+        let opened = RocksKv::open(dir.path(), &RocksOptions::default()).map(drop);
+        let found = (opened.map_err(|e| e.source.kind()), files(dir.path(), ".sst").len());
+        assert_eq!(found, (Err(io::ErrorKind::InvalidData), 2), "bit {bit}");
+        flip(&manifest, bit);
+    }
+}
+
+#[tokio::test]
+async fn a_list_that_a_crash_has_cut_off_is_no_damage() {
+    let dir = store(9).await;
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    // The list has a table's first and last key: a record over three blocks.
+    store.write(Batch { ops: vec![Op::Put(vec![1; 40_000].into(), Bytes::new())] }).await.expect("writes");
+    store.flush().await.expect("flushes");
+    drop(store);
+    let list = File::options().write(true).open(&files(dir.path(), "MANIFEST")[0]).expect("opens");
+    let whole = list.metadata().expect("is there").len();
+    assert!(whole > 80_000);
+    for len in [whole + 4096, whole].into_iter().chain((32_760..32_790).rev()).chain((0..600).rev()) {
+        list.set_len(len).expect("cuts");
+        manifest::check(dir.path()).unwrap_or_else(|e| panic!("{len} bytes: {e}"));
+    }
+}
