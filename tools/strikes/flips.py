@@ -55,10 +55,10 @@ def run(binary, folder, options, draw):
 class Things:
     """Objects of all sizes, each known; some are written anew between two rounds."""
 
-    def __init__(self, site, draw):
+    def __init__(self, site, draw, count=OBJECTS):
         self.site, self.draw, self.bodies, self.reads = site, draw, {}, 0
         S3(site).request(1, "PUT", "")
-        for n in range(OBJECTS):
+        for n in range(count):
             self.write(f"f{n:04}")
 
     def write(self, name):
@@ -73,7 +73,7 @@ class Things:
         raise SystemExit(f"{name} is not taken: {status} {said[:300]!r}")
 
     def renew(self):
-        for name in self.draw.sample(sorted(self.bodies), OBJECTS // 20):
+        for name in self.draw.sample(sorted(self.bodies), len(self.bodies) // 20):
             self.write(name)
 
     def verdict(self):

@@ -7,9 +7,11 @@ use std::sync::{MutexGuard, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
 use benteng_host::{Source, probe};
-use benteng_journal::{Mark, RawBodies, SegmentNo, Verified};
+use benteng_journal::{Mark, Place, RawBodies, SegmentNo, Verified};
 use benteng_meta::ids::ChunkId;
+use bytes::Bytes;
 
+use crate::chunk::ChunkHeader;
 use crate::error::Error;
 use crate::pipeline::Work;
 use crate::store::Store;
@@ -75,14 +77,15 @@ impl Store {
         }
     }
 
-    /// Verifies headers, tags and tombstones of the segments from `mark` on, about `budget` bytes of one segment at
+    /// Verifies all that [`Store::scrub`] does not in the segments from `mark` on, about `budget` bytes of one at
     /// most. One that is damaged is closed and cleaned next: what the index knows of it is written anew elsewhere.
     /// Behind the last one, what lies beside the segments and only a start would read.
     pub async fn scrub_segment(&self, mark: Mark, budget: u64) -> Result<SegmentScrubbed, Error> {
         if planted(Bug::ScrubBlind) {
             return Ok(SegmentScrubbed::default());
         }
-        match self.journal.verify(mark, budget, RawBodies::PassOver).await {
+        let is_served = |place, tag: &Bytes| self.is_served(place, tag);
+        match self.journal.verify(mark, budget, RawBodies::Except(&is_served)).await {
             Ok(Verified { bytes, next: Some(next) }) => {
                 Ok(SegmentScrubbed { next: Some(next), bytes, damaged: false })
             }
@@ -108,6 +111,14 @@ impl Store {
             }
             Err(e) => Err(e.into()),
         }
+    }
+
+    /// Whether a record holds a chunk in use, against which nothing is known. Rot in any other harms no reader, but
+    /// its segment would be recycled, and new chunks written to the same sectors.
+    fn is_served(&self, place: Place, tag: &Bytes) -> bool {
+        ChunkHeader::decode(tag).is_some_and(|ChunkHeader { id, .. }| {
+            !self.index.is_quarantined(id) && self.index.live(id).is_ok_and(|live| live.place == place)
+        })
     }
 
     /// Verifies the store's id and the watermark (J7), and writes anew what is damaged: both are known. Says whether
@@ -158,7 +169,12 @@ impl Store {
         self.rotten().remove(&number);
     }
 
-    /// How many segments are known to be damaged around their chunks.
+    /// Bytes that a whole pass reads: all that was written to the segments, removed chunks included.
+    pub fn written(&self) -> u64 {
+        self.journal.segments().iter().map(|segment| segment.end).sum()
+    }
+
+    /// How many segments are known to be damaged.
     pub fn segments_damaged(&self) -> u64 {
         self.rotten().len() as u64
     }

@@ -74,7 +74,7 @@ pub struct Store {
     pub(crate) cleaning: tokio::sync::Semaphore,
     /// Held by whoever brings an evicted chunk back; alone by whoever writes its tombstone again.
     pub(crate) returning: tokio::sync::RwLock<()>,
-    /// Segments that a scrub found damaged around their chunks; they are cleaned first.
+    /// Segments that a scrub found damaged; they are cleaned first.
     pub(crate) rotten: Mutex<BTreeSet<SegmentNo>>,
     pub(crate) clock: Arc<dyn Clock>,
     /// What lived in each segment when cleaning was looked for last.

@@ -318,7 +318,7 @@ impl Journal {
     /// bodies are left out if their reader has checksums of its own.
     ///
     /// Errors: `Damaged` at the first byte that is wrong or cannot be read, to go on behind its segment; `Io`.
-    pub async fn verify(&self, mark: Mark, budget: u64, raw: RawBodies) -> Result<Verified, Error> {
+    pub async fn verify(&self, mark: Mark, budget: u64, raw: RawBodies<'_>) -> Result<Verified, Error> {
         self.table.verify(mark, budget, raw).await.inspect_err(|e| self.table.note(e))
     }
 

@@ -1,5 +1,6 @@
 //! Walks the records of one segment: in order, and behind damage.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use benteng_host::File;
@@ -158,6 +159,11 @@ impl Walk {
         let body = self.bytes(found.offset + found.header.body_at() as u64, n).await?;
         let whole = body.len() as u64 == n && crc32c([&body[..]]) == found.header.body_crc;
         Ok(whole.then_some(body))
+    }
+
+    /// Whether these bytes are all zeros.
+    pub(crate) async fn is_blank(&mut self, range: Range<u64>) -> benteng_host::Result<bool> {
+        Ok(self.bytes(range.start, range.end - range.start).await?.iter().all(|byte| *byte == 0))
     }
 
     /// Up to `n` bytes at `at`: fewer only at the file's end.

@@ -12,7 +12,7 @@ use crate::record::{Life, SegmentNo, array, crc32c};
 /// Bytes before the first record: a block of its own, so that no record write touches it.
 pub(crate) const HEADER_BYTES: u64 = 4096;
 /// Bytes of the header that mean something.
-const USED: usize = 120;
+pub(crate) const USED: usize = 120;
 const MAGIC: [u8; 8] = *b"BENTJSEG";
 const VERSION: u32 = 1;
 

@@ -2,22 +2,26 @@
 //! whoever calls sets the pace.
 
 use benteng_host::Source;
+use bytes::Bytes;
 
 use crate::error::Error;
 use crate::read::UNSOUND;
-use crate::record::SegmentNo;
+use crate::record::{Place, SegmentNo};
 use crate::scan::{JUMP, Step, Walk};
-use crate::segment::HEADER_BYTES;
+use crate::segment::{HEADER_BYTES, USED};
 use crate::table::Table;
 use crate::watermark::Watermark;
 
+/// No checksum covers padding, and no start minds it: but the device beneath it has begun to fail.
+const NOT_BLANK: &str = "padding is not the zeros that were written";
+
 /// What [`Journal::verify`] makes of raw bodies.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RawBodies {
+#[derive(Clone, Copy)]
+pub enum RawBodies<'a> {
     /// They are read as well.
     Read,
-    /// Their reader verifies them by himself.
-    PassOver,
+    /// But for those of which this says, by place and tag, that their reader verifies them.
+    Except(&'a (dyn Fn(Place, &Bytes) -> bool + Sync)),
 }
 
 /// How far a verification has come; it begins with the default.
@@ -60,7 +64,12 @@ pub struct Verified {
 
 impl Table {
     /// See [`crate::Journal::verify`].
-    pub(crate) async fn verify(&self, mark: Mark, budget: u64, raw: RawBodies) -> Result<Verified, Error> {
+    pub(crate) async fn verify(
+        &self,
+        mark: Mark,
+        budget: u64,
+        raw: RawBodies<'_>,
+    ) -> Result<Verified, Error> {
         let live = self.all().into_iter().find(|segment| segment.number > mark.behind);
         // Held to the end: its file is not recycled under this read.
         let Some(segment) = live else { return Ok(Verified::default()) };
@@ -73,7 +82,14 @@ impl Table {
         };
         let end = segment.extent().0.end;
         let mut walk = Walk::new(reader.file.clone(), reader.life, offset, record, end);
-        let mut bytes = if record == 0 { HEADER_BYTES } else { 0 };
+        let mut bytes = 0;
+        if record == 0 {
+            bytes = HEADER_BYTES;
+            let blank = walk.is_blank(USED as u64..HEADER_BYTES).await;
+            if !blank.map_err(|e| Error::Io(e).or_damaged(number, 0))? {
+                return Err(Error::damaged(number, 0, NOT_BLANK));
+            }
+        }
         loop {
             let at = walk.at();
             let unread = |e| Error::Io(e).or_damaged(number, at);
@@ -82,12 +98,19 @@ impl Table {
                 Step::Bad(why) => return Err(Error::damaged(number, walk.at(), why)),
                 Step::Record(found) => {
                     let (stored, body) = (found.header.stored_len(), u64::from(found.header.body_len));
-                    if raw == RawBodies::PassOver && !found.header.is_sealed() {
+                    if let RawBodies::Except(is_theirs) = raw
+                        && !found.header.is_sealed()
+                        && is_theirs(found.header.place(number, found.offset), &found.tag)
+                    {
                         bytes += if body > JUMP { stored - body } else { stored };
                     } else if walk.body(&found).await.map_err(unread)?.is_some() {
                         bytes += stored;
                     } else {
                         return Err(Error::damaged(number, found.offset, UNSOUND));
+                    }
+                    let padding = found.offset + found.header.body_at() as u64 + body..found.end();
+                    if !walk.is_blank(padding).await.map_err(unread)? {
+                        return Err(Error::damaged(number, found.offset, NOT_BLANK));
                     }
                 }
             }

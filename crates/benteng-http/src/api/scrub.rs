@@ -23,7 +23,7 @@ pub struct NodeScrub {
     pub repaired: u64,
     /// Damaged chunks that are kept apart now.
     pub quarantined: u64,
-    /// Segments of chunks found damaged around their chunks by any pass; they are cleaned.
+    /// Segments of chunks found damaged by any pass; they are cleaned.
     #[serde(default)]
     pub segments_damaged_found: u64,
     /// Segments of the Raft log found damaged by any pass.

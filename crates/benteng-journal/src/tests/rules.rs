@@ -139,15 +139,12 @@ fn i4_a_running_journal_finds_any_flipped_bit_in_its_segments_and_its_watermark(
         let before = Mark::behind(sealed - 1);
         let flip =
             |at: usize| bench.world.tamper(&segment_path(sealed), |bytes| bytes[at / 8] ^= 1 << (at % 8));
-        // The part of the header that means something, and all of the record.
-        let record = usize::try_from(place.offset).expect("small") * 8;
-        for at in (0..120 * 8).chain(record..record + 96 * 8) {
+        // All of it, padding included.
+        for at in 0..usize::try_from(place.end()).expect("small") * 8 {
             flip(at);
-            // Between body and end of the record there may be padding, which means nothing.
             let found = journal.verify(before, u64::MAX, RawBodies::Read).await;
-            let padding = at >= record + (64 + 1 + 20 + 8) * 8;
             assert!(
-                padding || matches!(&found, Err(Error::Damaged { segment, .. }) if segment.0 == sealed),
+                matches!(&found, Err(Error::Damaged { segment, .. }) if segment.0 == sealed),
                 "bit {at}: {found:?}"
             );
             flip(at);
