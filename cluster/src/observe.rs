@@ -16,6 +16,16 @@ const BYTES: &[f64] =
     &[256.0, 1024.0, 8192.0, 65_536.0, 1_048_576.0, 4_194_304.0, 67_108_864.0, 1_073_741_824.0];
 /// Samples of histograms stay in memory until they are summed up: so often, also while nobody asks for metrics.
 const UPKEEP: Duration = Duration::from_secs(5);
+/// Counters of which one event raises an alert. They are there from the start: `increase` does not see a series that
+/// begins at 1 (Prometheus, "Instrumentation", "Avoid missing metrics").
+const ALARMS: [&str; 6] = [
+    "benteng_panics_total",
+    "benteng_objects_copies_not_authentic_total",
+    "benteng_objects_dead_marks_on_live_attempts_total",
+    "benteng_objects_scrub_found_total",
+    "benteng_objects_scrub_segments_found_total",
+    "benteng_raft_log_scrub_found_total",
+];
 
 /// Installs the recorder for the whole process; again is the same as once.
 pub(crate) fn install() -> Result<()> {
@@ -39,6 +49,9 @@ pub(crate) fn install() -> Result<()> {
         })
         .context("no thread for the upkeep of metrics")?;
     describe();
+    for name in ALARMS {
+        metrics::counter!(name).increment(0);
+    }
     Ok(())
 }
 

@@ -59,10 +59,12 @@ groups:
       - alert: BentengDamageFound
         expr: >-
           increase(benteng_objects_scrub_found_total[1h]) > 0 or benteng_objects_chunks_quarantined > 0
+          or increase(benteng_objects_scrub_segments_found_total[1h]) > 0
+          or increase(benteng_raft_log_scrub_found_total[1h]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "Node {{ $labels.instance }} found damaged chunks"
+          summary: "Node {{ $labels.instance }} found damage in its chunks or its log"
           runbook: ops/runbooks/damage.md
       - alert: BentengCopiesNotAuthentic
         expr: >-

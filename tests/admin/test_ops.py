@@ -110,3 +110,11 @@ def test_a_site_shows_the_metrics_that_alerts_ask_for(site, endpoints):
               "benteng_clock_off_seconds", "benteng_certificate_expires_seconds"}
     assert gauges <= shown, gauges - shown
     assert "benteng_journal_sync_seconds_bucket" in shown
+
+
+def test_counters_whose_first_event_is_an_alert_are_there_before_it(endpoints):
+    """`increase` does not see a series that begins at 1."""
+    counters = {name for rule in alerts() for name in re.findall(r"increase\((\w+)\[\w+\]\) > 0", rule["expr"])}
+    with urllib.request.urlopen(f"{endpoints['BENTENG_ADMIN_URL']}/metrics", timeout=30) as answer:
+        served = set(re.findall(r"(?m)^\w+", answer.read().decode()))
+    assert counters and counters <= served, counters - served
