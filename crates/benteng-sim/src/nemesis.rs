@@ -154,6 +154,10 @@ impl Nemesis {
                 let why = format!("{} ended: {:?}", name(node), host.ending());
                 self.probes.note(&why);
                 site.kill(sim, node);
+                // The operators of some nodes move a store that has rotted aside, mended or not (S5).
+                if host.kv.flips() > 0 && node % 2 == 1 {
+                    host.kv.lose();
+                }
                 let back = self.for_a_while(now, 200, 2000);
                 self.down.push((node, back));
             }

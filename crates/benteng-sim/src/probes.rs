@@ -56,6 +56,7 @@ pub const PROBES: &[&str] = &[
     "snapshot_page_installed",
     "snapshot_switched",
     "state_mended",
+    "state_restored_from_peer",
     "store_damage_found",
 ];
 
@@ -79,7 +80,6 @@ pub const SCRIPTED_PROBES: &[&str] = &[
     "peer_copy_did_not_authenticate",
     "rpc_deaf_peer",
     "snapshot_switch_completed_at_boot",
-    "state_restored_from_peer",
     "store_refused_superseded",
     "store_refused_voided",
     "strangers_introduced",
