@@ -162,6 +162,12 @@ pub(crate) enum LogFormat {
 }
 
 impl Config {
+    /// Whether `new` differs in more than a running node takes over: the rates of repair and scrub.
+    pub(crate) fn needs_restart_for(&self, mut new: Config) -> bool {
+        (new.repair.rate_mib, new.scrub.rate_mib) = (self.repair.rate_mib, self.scrub.rate_mib);
+        new != *self
+    }
+
     /// Whether the door that listens on `listen` speaks TLS: always where others reach it.
     pub(crate) fn speaks_tls(&self, listen: &str) -> bool {
         self.tls.loopback || !is_loopback(listen)

@@ -18,7 +18,7 @@ use benteng_keys::{RootKey, SiteCa};
 use benteng_lake::{Lake, LakeOptions};
 use benteng_meta::Doors;
 use benteng_meta::ids::NodeId;
-use benteng_objects::{Bucket, Error, Limits, NewSite, Node as Core, NodeOptions};
+use benteng_objects::{Bucket, Error, Limits, NewSite, Node as Core, NodeOptions, Rates};
 use benteng_rpc::MutualTls;
 use benteng_s3::{S3Door, S3Options, TableFiles};
 use benteng_sql::PgDoor;
@@ -156,6 +156,11 @@ impl Node {
         self.doors.clone()
     }
 
+    /// Takes over what may change while it runs ([`Config::needs_restart_for`]).
+    pub(crate) fn reconfigure(&self, config: &Config) {
+        self.core.set_rates(rates(config));
+    }
+
     /// Waits until the node cannot or must not go on; says why.
     pub(crate) async fn failed(&self) -> Ended {
         loop {
@@ -233,12 +238,15 @@ fn core_options(
         read_bytes: requests / 3,
         listings: Handle::current().metrics().num_workers(),
         inline: usize::try_from(config.objects.inline_kib).unwrap_or(0) << 10,
-        repair_rate: u64::from(config.repair.rate_mib) << 20,
+        rates: rates(config),
         scrub: Duration::from_secs(u64::from(config.scrub.period_days) * 24 * 3600),
-        scrub_rate: u64::from(config.scrub.rate_mib) << 20,
         ..Limits::default()
     };
     Ok(options)
+}
+
+fn rates(config: &Config) -> Rates {
+    Rates { repair: u64::from(config.repair.rate_mib) << 20, scrub: u64::from(config.scrub.rate_mib) << 20 }
 }
 
 fn open_kv(config: &Config, dir: &Path, me: NodeId) -> Result<Arc<RocksKv>> {

@@ -1,5 +1,6 @@
 //! One node, from start to stop: `server`, `node-child`, and their preparation by `init` and `join`.
 
+use std::convert::Infallible;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -47,7 +48,8 @@ pub(crate) async fn run(file: &Path, mode: Mode) -> Result<ExitCode> {
     log::init(&config.log.filter, config.log.format, Some(config.node.name.clone()))?;
     // Signals first: one that comes during a long start must not kill an open store.
     let stop = Stop::new(mode)?;
-    match serve(&config, mode, stop).await {
+    let reload = Reload::new(file)?;
+    match serve(&config, mode, stop, reload).await {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) => {
             tracing::error!(error = format!("{error:#}"), "node does not run");
@@ -56,7 +58,7 @@ pub(crate) async fn run(file: &Path, mode: Mode) -> Result<ExitCode> {
     }
 }
 
-async fn serve(config: &Config, mode: Mode, mut stop: Stop) -> Result<()> {
+async fn serve(config: &Config, mode: Mode, mut stop: Stop, reload: Reload<'_>) -> Result<()> {
     let Some(formation) = Formation::load(config)? else {
         bail!(
             "{} belongs to no site yet; run `benteng init` for a new one, or `benteng join` for one that is there",
@@ -88,6 +90,7 @@ async fn serve(config: &Config, mode: Mode, mut stop: Stop) -> Result<()> {
     let why = tokio::select! {
         biased;
         why = stop.wanted() => why,
+        never = reload.follow(config, &node) => match never {},
         ended = node.failed() => {
             node.stop().await;
             match ended {
@@ -125,11 +128,39 @@ fn raise_descriptors(connections: u32) {
     }
 }
 
+/// SIGHUP: the configuration is read again. A repair's pace is changed when copies are short: no time for a restart.
+struct Reload<'a> {
+    file: &'a Path,
+    hangup: tokio::signal::unix::Signal,
+}
+
+impl Reload<'_> {
+    fn new(file: &Path) -> Result<Reload<'_>> {
+        Ok(Reload { file, hangup: signal(SignalKind::hangup()).context("cannot listen to signals")? })
+    }
+
+    async fn follow(mut self, started_with: &Config, node: &Node) -> Infallible {
+        while self.hangup.recv().await.is_some() {
+            match config::load(Some(self.file)) {
+                Ok(new) => {
+                    node.reconfigure(&new);
+                    let (repair_mib, scrub_mib) = (new.repair.rate_mib, new.scrub.rate_mib);
+                    if started_with.needs_restart_for(new) {
+                        tracing::warn!("keys other than the rates have changed; they need a restart");
+                    }
+                    tracing::info!(repair_mib, scrub_mib, "the rates are reloaded");
+                }
+                Err(error) => tracing::error!(error = format!("{error:#}"), "nothing is reloaded"),
+            }
+        }
+        std::future::pending().await
+    }
+}
+
 /// Everything that asks a node to stop.
 struct Stop {
     terminate: tokio::signal::unix::Signal,
     interrupt: tokio::signal::unix::Signal,
-    hangup: tokio::signal::unix::Signal,
     /// Ends with the parent's end of our standard input; none for a node that has no parent.
     parent: Option<oneshot::Receiver<()>>,
 }
@@ -140,7 +171,6 @@ impl Stop {
         Ok(Stop {
             terminate: on(SignalKind::terminate())?,
             interrupt: on(SignalKind::interrupt())?,
-            hangup: on(SignalKind::hangup())?,
             parent: match mode {
                 Mode::Server => None,
                 Mode::Child => Some(parent()?),
@@ -163,7 +193,6 @@ impl Stop {
             biased;
             _ = self.terminate.recv() => "SIGTERM",
             _ = self.interrupt.recv() => "SIGINT",
-            _ = self.hangup.recv() => "SIGHUP",
             () = parent_gone => "parent ended",
         }
     }

@@ -1,7 +1,7 @@
 //! What the requests and loops of one node's object layer share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use benteng_consensus::Group;
 use benteng_host::{Host, Neighbours};
@@ -15,7 +15,7 @@ use crate::gateway::Gateway;
 use crate::heal;
 use crate::keyring::Keys;
 use crate::leftovers::Leftovers;
-use crate::limits::Limits;
+use crate::limits::{Limits, Rates};
 use crate::places::Places;
 use crate::progress::Progress;
 use crate::scrub::Scrubbing;
@@ -40,6 +40,8 @@ pub(crate) struct Core {
     pub(crate) downloads: Budget,
     pub(crate) listings: Budget,
     pub(crate) limits: Limits,
+    /// Those in force; `limits` has the ones of the start.
+    pub(crate) rates: Mutex<Rates>,
     pub(crate) findings: Findings,
     pub(crate) leftovers: Leftovers,
     pub(crate) progress: Progress,
@@ -51,6 +53,10 @@ pub(crate) struct Core {
 }
 
 impl Core {
+    pub(crate) fn rates(&self) -> Rates {
+        self.rates.lock().unwrap_or_else(PoisonError::into_inner).clamped()
+    }
+
     /// Registers a read (O5): before anything is looked up.
     pub(crate) fn hold_floor(&self) -> Floor {
         self.floors.hold(|| self.group.applied())
@@ -84,7 +90,7 @@ impl Core {
             strays: count(&self.progress.strays),
             evicted: count(&self.progress.evicted),
             compared_missing: count(&self.progress.compared_missing),
-            scrub: self.scrubbing.report(fill.bytes, &self.group.status()),
+            scrub: self.scrubbing.report(disk.written(), &self.group.status()),
             readers: as_u64(self.floors.readers()),
             applied: self.group.applied(),
         }

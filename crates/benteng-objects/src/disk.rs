@@ -192,6 +192,11 @@ impl Disk {
         Fill { total, free, chunks: usage.chunks, bytes: usage.live_bytes, under_reserve }
     }
 
+    /// Bytes in segments, those of removed chunks included.
+    pub(crate) fn written(&self) -> u64 {
+        self.0.written()
+    }
+
     /// Chunks that are damaged and kept apart.
     pub(crate) fn quarantined(&self) -> Vec<ChunkId> {
         self.0.quarantined()

@@ -174,7 +174,7 @@ fn sources(core: &Core, chunk: ChunkId) -> Result<Vec<NodeId>, CopyError> {
 
 /// Keeps this worker's share of the rate.
 async fn pace(core: &Core, bytes: usize) {
-    let share = core.limits.repair_rate / u64::try_from(core.limits.repair_parallel).unwrap_or(1).max(1);
+    let share = core.rates().repair / u64::try_from(core.limits.repair_parallel).unwrap_or(1).max(1);
     let micros = u64::try_from(bytes).unwrap_or(u64::MAX).saturating_mul(1_000_000) / share.max(1);
     sleep(&*core.host.clock, Duration::from_micros(micros)).await;
 }

@@ -73,7 +73,7 @@ mod write; // the write path
 
 pub use api::*;
 pub use error::{BodyError, Error, Result};
-pub use limits::Limits;
+pub use limits::{Limits, Rates};
 pub use node::{GroupSizes, NewSite, Node, NodeOptions};
 pub use objects::Objects;
 pub use pace::{BODY_RATE_MIN, Pace};

@@ -30,8 +30,8 @@ pub struct Limits {
     pub idle: Duration,
     /// Copies that one node makes at once for repair and filling.
     pub repair_parallel: usize,
-    /// Bytes per second that one node copies for repair and filling.
-    pub repair_rate: u64,
+    /// Of work in the background, until [`Node::set_rates`](crate::Node::set_rates).
+    pub rates: Rates,
     /// A published floor is renewed at least so often.
     pub floor_renewal: Duration,
     /// A floor that blocks removal and was not renewed for so long is voided (O5).
@@ -42,10 +42,23 @@ pub struct Limits {
     pub orphans: usize,
     /// Time within which every stored byte is read again.
     pub scrub: Duration,
-    /// Bytes per second of a scrub that somebody asked for.
-    pub scrub_rate: u64,
     /// Above this share of the disk, in percent, the dead are removed without delay (O5).
     pub removal_hurry_percent: u64,
+}
+
+/// Bytes per second, a MiB at least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rates {
+    /// What one node copies for repair and filling.
+    pub repair: u64,
+    /// What a scrub reads that somebody asked for.
+    pub scrub: u64,
+}
+
+impl Rates {
+    pub(crate) fn clamped(self) -> Rates {
+        Rates { repair: self.repair.max(1 << 20), scrub: self.scrub.max(1 << 20) }
+    }
 }
 
 impl Limits {
@@ -61,8 +74,6 @@ impl Limits {
         self.listings = self.listings.clamp(1, 1024);
         self.orphans = self.orphans.max(1);
         self.repair_parallel = self.repair_parallel.clamp(1, 64);
-        self.repair_rate = self.repair_rate.max(1 << 20);
-        self.scrub_rate = self.scrub_rate.max(1 << 20);
         self
     }
 }
@@ -82,13 +93,12 @@ impl Default for Limits {
             transfer_max: Duration::from_secs(12 * 3600),
             idle: Duration::from_millis(500),
             repair_parallel: 4,
-            repair_rate: 64 << 20,
+            rates: Rates { repair: 64 << 20, scrub: 64 << 20 },
             floor_renewal: Duration::from_secs(120),
             floor_void: Duration::from_secs(600),
             sweep: Duration::from_secs(3600),
             orphans: 10_000,
             scrub: Duration::from_secs(14 * 24 * 3600),
-            scrub_rate: 64 << 20,
             removal_hurry_percent: 85,
         }
     }

@@ -24,7 +24,7 @@ use crate::floors::Floors;
 use crate::gateway::Gateway;
 use crate::keyring::Keys;
 use crate::leftovers::Leftovers;
-use crate::limits::Limits;
+use crate::limits::{Limits, Rates};
 use crate::peers::PeerBook;
 use crate::places::Places;
 use crate::progress::Progress;
@@ -202,6 +202,7 @@ impl Node {
             reads: Budget::new("reads", limits.read_bytes, limits.admission),
             downloads: Budget::new("downloads", limits.read_bytes, limits.admission),
             listings: Budget::new("listings", limits.listings, limits.admission),
+            rates: Mutex::new(limits.rates),
             limits,
             findings: Findings::default(),
             leftovers: Leftovers::default(),
@@ -264,6 +265,11 @@ impl Node {
     /// This node.
     pub fn me(&self) -> NodeId {
         self.core.me
+    }
+
+    /// Changes the pace of repair and scrub, also of those under way.
+    pub fn set_rates(&self, rates: Rates) {
+        *self.core.rates.lock().unwrap_or_else(PoisonError::into_inner) = rates;
     }
 
     /// Its doors, with the RPC address that was bound.

@@ -86,7 +86,7 @@ pub(crate) struct Pass {
     found: u64,
     /// Damaged chunks whose place a good copy has taken.
     mended: u64,
-    /// Segments of chunks found damaged around their chunks by any pass.
+    /// Segments of chunks found damaged by any pass.
     segments_found: u64,
     /// Segments of the log found damaged by any pass.
     log_found: u64,
@@ -265,10 +265,10 @@ fn recall(core: &Core) {
 
 /// Bytes of the next slice, and how long to wait before it, after one that `took` so long.
 fn pace(core: &Core, took: Duration) -> (u64, Duration) {
-    let whole = core.copies.disk().fill().bytes.saturating_add(core.group.status().log_bytes);
+    let whole = core.copies.disk().written().saturating_add(core.group.status().log_bytes);
     if core.scrubbing.pass().asked {
         let budget = SLICE_MIN.min(whole.max(1));
-        let micros = budget.saturating_mul(1_000_000) / core.limits.scrub_rate.max(1);
+        let micros = budget.saturating_mul(1_000_000) / core.rates().scrub;
         return (budget, Duration::from_micros(micros));
     }
     steady(whole, core.limits.scrub, took)
@@ -365,6 +365,8 @@ async fn log(core: &Core, mark: Mark, budget: u64, asked: u64) -> Result<Step, C
     let found = u64::from(done.damaged);
     metrics::counter!("benteng_raft_log_scrub_found_total").increment(found);
     core.scrubbing.change(|pass| pass.log_found += found);
+    // The ordered store is next, from its first key: a pass that was broken off may have stood within it.
+    *core.scrubbing.store_after.lock().unwrap_or_else(PoisonError::into_inner) = None;
     Ok(advance(core, asked, done.bytes, |pass| pass.part = done.next.map_or(Part::Store, Part::Log)))
 }
 

@@ -163,7 +163,7 @@ pub(crate) async fn status(core: &Core) -> Result<SiteStatus> {
         seq: clock.seq,
         confirmed,
     };
-    status.repair_seconds = repair_seconds(&status.nodes, &short.missing, core.limits.repair_rate);
+    status.repair_seconds = repair_seconds(&status.nodes, &short.missing, core.rates().repair);
     let found = findings(&status);
     status.healthy = found.harm.is_empty();
     status.reasons = [found.harm, found.notes].concat();
@@ -281,7 +281,7 @@ pub(crate) fn own_repair_seconds(core: &Core) -> Result<u64> {
         _ => short(&*view, &BTreeMap::new(), all, |_| true)?.missing,
     };
     let lacks = missing.get(&core.me).copied().unwrap_or(0);
-    Ok(seconds_left(&core.report(), lacks, core.limits.repair_rate))
+    Ok(seconds_left(&core.report(), lacks, core.rates().repair))
 }
 
 /// How long a node takes for what it lacks, at its pace of late, else at the rate that it may take.

@@ -189,7 +189,7 @@ pub struct ScrubReport {
     pub mended: u64,
     /// Whether somebody asked for the pass under way: it goes at the full rate.
     pub asked: bool,
-    /// Segments of chunks found damaged around their chunks by any pass; they are cleaned.
+    /// Segments of chunks found damaged by any pass; they are cleaned.
     pub segments_found: u64,
     /// Segments of the Raft log found damaged by any pass.
     pub log_found: u64,
