@@ -31,6 +31,8 @@ BLOCK, RECORD = 4096, struct.Struct("<4s2xHI4x12s36x")
 
 
 def run(binary, folder, options, draw):
+    # A damaged chunk of a deleted object is not repaired: it keeps its segment until it is removed, by default a day later.
+    os.environ["BENTENG_OBJECTS__REMOVAL_DELAY_HOURS"] = "0"
     site, count = Site(binary, folder), options.count or 1000
     try:
         things, breaches = Things(site, draw, OBJECTS), []
