@@ -42,12 +42,14 @@ fn remove(dir: &Path) -> io::Result<()> {
 /// Passes on the error of a write or a flush. After a merge has met damage RocksDB fails them all, and would begin that
 /// merge again at each opening: the store is marked, and merges nothing from the next one on.
 pub(super) fn noted(path: &Path, e: io::Error) -> io::Error {
-    if e.kind() == io::ErrorKind::InvalidData
-        && let Err(error) = write_durably(&path.join(DAMAGED), &format!("{e}\n"))
-    {
-        tracing::error!(store = %path.display(), %error, "the damaged store could not be marked");
+    if e.kind() != io::ErrorKind::InvalidData {
+        return e;
     }
-    e
+    if let Err(error) = write_durably(&path.join(DAMAGED), &format!("{e}\n")) {
+        tracing::error!(store = %path.display(), %error, "the damaged store could not be marked");
+        return e;
+    }
+    io::Error::new(e.kind(), format!("{e}; a merge has met it: start the node again, which mends it"))
 }
 
 /// Whether [`noted`] has marked the store.
