@@ -3,8 +3,8 @@ or by the next start, and a good copy takes its place.
 
 `chunks`: flipped while the node runs, a batch in different places, then a full scrub. `raft` and `kv`: flipped while
 the node is down, a few in different files; it starts and serves what is right, or says that it is damaged, and what to
-do: its state is removed and rebuilt, or the node is replaced. Each flip is followed to its end: its file is gone or
-holds the right bit again, or the bit is still there, and then nobody was harmed by it.
+do: its state is removed and rebuilt, or the node is replaced. Bits that are still there in the end are counted;
+whether each one is detected is what `singles` asks.
 """
 
 import collections, itertools, json, os, shutil, signal, subprocess, threading, time

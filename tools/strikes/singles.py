@@ -3,7 +3,6 @@ something is damaged, the file that holds it leaves the device, and all objects 
 
 It lies in a byte that was written for something, padding and removed chunks included; `flips` strikes free room too.
 A running node gets no help but a scrub and, if it ends, a start. One that was down may ask for its operator.
-A segment may be released, for its own reasons, before the scrub comes by: such a flip is told apart, and does not count.
 """
 
 import collections, os, re, shutil, signal, struct, time
@@ -32,11 +31,9 @@ BLOCK, RECORD = 4096, struct.Struct("<4s2xHI4x12s36x")
 
 
 def run(binary, folder, options, draw):
-    # A damaged chunk of a deleted object is not repaired: it keeps its segment until it is removed, by default a day later.
-    os.environ["BENTENG_OBJECTS__REMOVAL_DELAY_HOURS"] = "0"
     site, count = Site(binary, folder), options.count or 1000
     try:
-        things, breaches, unread = Things(site, draw, OBJECTS), [], 0
+        things, breaches = Things(site, draw, OBJECTS), []
         struck, helped = collections.Counter(), collections.Counter()
         while struck.total() < count:
             place = draw.choices(list(PLACES), [share for _, share in PLACES.values()])[0]
@@ -51,16 +48,14 @@ def run(binary, folder, options, draw):
             wrong = bit.follow(helped if down else None)
             site.wait(f"the site is whole after {bit}", HEAL_MAX, site.whole)
             wrong += things.verdict()
-            struck[place] += not bit.released_unread
-            unread += bit.released_unread
-            fate = wrong or ("released unread" if bit.released_unread else "found and gone")
+            struck[place] += 1
             breaches += wrong
             print(f"{struck.total()} of {count}: {bit}{', down' if down else ''}; "
-                  f"{time.monotonic() - began:.0f} s; {fate}", flush=True)
+                  f"{time.monotonic() - began:.0f} s; {wrong or 'found and gone'}", flush=True)
             things.renew()
         places = ", ".join(f"{place} {struck[place]}" for place in PLACES)
         return (f"{count} bits ({places}); by hand: {helped['kv']} states removed, {helped['all']} nodes replaced; "
-                f"{unread} more in segments that were released unread; {things.reads} reads"), breaches
+                f"{things.reads} reads"), breaches
     finally:
         site.stop()
 
@@ -86,7 +81,7 @@ class Bit:
 
     def __init__(self, site, node, file, at):
         self.site, self.node, self.file, self.at = site, node, file, at
-        self.logged, self.released_unread = os.path.getsize(site.log.name), False
+        self.logged = os.path.getsize(site.log.name)
 
     def __str__(self):
         return f"byte {self.at} of {os.path.relpath(self.file.name, self.site.dir)}"
@@ -96,7 +91,7 @@ class Bit:
         """None: there is no such file now."""
         try:
             path = draw.choice(sorted((site.dir / f"node-{node}").glob(PLACES[place][0])))
-            file = open(str(path), "r+b", buffering=0)
+            file = open(path, "r+b", buffering=0)
         except (IndexError, FileNotFoundError):
             return None
         written = [range(file.seek(0, os.SEEK_END))]
@@ -119,7 +114,7 @@ class Bit:
     def said(self, since=None):
         with open(self.site.log.name, "rb") as log:
             log.seek(since or self.logged)
-            return log.read()
+            return b"".join(line for line in log if b'"process":"node-%d"' % self.node in line)
 
     def runs(self):
         return os.path.exists(f"/proc/{self.site.env[f'BENTENG_NODE_{self.node}_PID']}")
@@ -155,10 +150,7 @@ class Bit:
             scrub.kill()
             if scrub.wait() == 0 and not DAMAGE.search(self.said()):
                 break
-        detected = DAMAGE.search(self.said())
-        if not detected and self.file.name.endswith(".seg") and not os.path.exists(self.file.name):
-            self.released_unread = True
-        elif not detected:
+        if not DAMAGE.search(self.said()):
             breaches.append(f"{self} was not detected, and is {'still there' if self.is_there() else 'gone'}")
         elif self.is_there():
             breaches.append(f"{self} was detected, and is still there after {HEAL_MAX:.0f} s")
