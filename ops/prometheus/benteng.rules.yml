@@ -61,6 +61,7 @@ groups:
           increase(benteng_objects_scrub_found_total[1h]) > 0 or benteng_objects_chunks_quarantined > 0
           or increase(benteng_objects_scrub_segments_found_total[1h]) > 0
           or increase(benteng_raft_log_scrub_found_total[1h]) > 0
+          or increase(benteng_journal_released_damaged_total[1h]) > 0
         labels:
           severity: warning
         annotations:

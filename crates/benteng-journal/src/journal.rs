@@ -98,6 +98,7 @@ pub struct SegmentInfo {
 pub struct Journal {
     dir: PathBuf,
     table: Arc<Table>,
+    spares: Arc<Spares>,
     stats: Arc<Stats>,
     requests: UnboundedSender<Request>,
     room: Arc<Semaphore>,
@@ -151,9 +152,10 @@ impl Journal {
 
             let (errands_tx, errands) = unbounded_channel();
             let stats = Arc::new(Stats::new(&dir));
-            let spares = Arc::new(Spares::new(host.clone(), &dir, &options, stats.clone(), errands_tx));
-            spares.adopt(&found.spares).await?;
             let table = Arc::new(Table::new(host.disk.clone(), &dir, store, cipher.clone()));
+            let spares =
+                Arc::new(Spares::new(host.clone(), table.clone(), &options, stats.clone(), errands_tx));
+            spares.adopt(&found.spares).await?;
             let ground = Ground {
                 host: host.clone(),
                 dir: dir.clone(),
@@ -176,13 +178,6 @@ impl Journal {
             };
             let Recovered { active, sticky, torn_bytes_cut, damaged } = recovered;
             let segment = table.insert(active.closed(), false, Some(active.reader()));
-            for number in &found.segments {
-                if table.get(*number).is_none() {
-                    // No base names it: released before the last process ended, or idle all its life.
-                    table.insert(crate::base::Closed::empty(*number), true, None);
-                    table.release(*number, &spares.errands);
-                }
-            }
 
             let opened = Opened {
                 checkpoint: sticky.list(),
@@ -205,12 +200,13 @@ impl Journal {
             };
             // A roll as any other: the watermark follows it (J7).
             writer.write_watermark().await;
-            let keeper = guarded(&host, "journal keeper", spares.keep(errands));
+            let keeper = guarded(&host, "journal keeper", spares.clone().keep(errands));
             let writer = guarded(&host, "journal writer", writer.run());
             let room = Arc::new(Semaphore::new(usize::try_from(room_bytes).unwrap_or(usize::MAX >> 4)));
             let journal = Journal {
                 dir,
                 table,
+                spares,
                 stats,
                 requests,
                 room,
@@ -315,11 +311,16 @@ impl Journal {
 
     /// Reads live segments from the device, from `mark` on, their headers and every record that is durable, and holds them
     /// against their checksums (I4). Returns after about `budget` bytes (at least 1), or at the end of a segment. Raw
-    /// bodies are left out if their reader has checksums of its own.
+    /// bodies are left out if their reader has checksums of its own. The end is reached once the segments that were
+    /// released meanwhile have had their last reading.
     ///
     /// Errors: `Damaged` at the first byte that is wrong or cannot be read, to go on behind its segment; `Io`.
     pub async fn verify(&self, mark: Mark, budget: u64, raw: RawBodies<'_>) -> Result<Verified, Error> {
-        self.table.verify(mark, budget, raw).await.inspect_err(|e| self.table.note(e))
+        let verified = self.table.verify(mark, budget, raw).await.inspect_err(|e| self.table.note(e))?;
+        if verified.next.is_none() {
+            self.spares.caught_up().await;
+        }
+        Ok(verified)
     }
 
     /// Reads the watermark again (J7). One that is damaged is mended by the next [`Journal::roll`].
@@ -334,8 +335,8 @@ impl Journal {
         self.table.newest()
     }
 
-    /// Frees whole segments: durably noted first, their files recycled once unread, or removed if they were damaged. The
-    /// caller promises that what he needs of them is durable elsewhere (J5).
+    /// Frees whole segments: durably noted first, their files read a last time and recycled, or removed if they are
+    /// damaged. The caller promises that what he needs of them is durable elsewhere (J5).
     ///
     /// Errors: `Refused` (order, or the newest segment); `Io` (full), nothing is released.
     /// Cancellation: goes on if dropped.

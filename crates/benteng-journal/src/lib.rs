@@ -4,7 +4,7 @@
 //! Down: [`Journal::submit`] -> queue -> `writer` (batch, seal, write, one fsync) -> [`Pending`].
 //! Back: [`Journal::read`] -> `table` (segment by number) -> checksum -> open -> bytes.
 //! Boot: [`Journal::open`] -> `recover` (claims, cut or damage, tail copied) -> replay.
-//! Space: [`Journal::release`] -> release record -> `spares` (recycled with a new generation).
+//! Space: [`Journal::release`] -> release record -> `spares` (read a last time, recycled with a new generation).
 //!
 //! Not here: what a record means (the Raft log's and the chunk store's business), where
 //! keys come from (the caller's [`SegmentCipher`]), which segment is worth cleaning.

@@ -338,7 +338,13 @@ impl<'a> Recovery<'a> {
             on_full: OnFull::Shrink,
         };
         let (active, places) = self.ground.begin(plan).await?;
-        // Their files are recycled by whoever opens the journal, with all that no base names.
+        // What no base names: idle all its life, or released before the last process ended, and its end forgotten.
+        for number in self.files.iter().filter(|number| !self.live.contains_key(number)) {
+            if self.table.get(*number).is_none() {
+                self.table.insert(Closed::empty(*number), true, None);
+            }
+            self.table.release(*number, &self.ground.spares.errands);
+        }
         idle.iter().for_each(|number| self.table.forget(*number));
         if kept {
             self.ground.trim(&self.table.path(closed.number), closed.end, newest.len).await;

@@ -7,23 +7,32 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{Host, Open, probe, random_u64, sleep, timeout};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
-use tracing::warn;
+use tokio::sync::oneshot;
+use tracing::{error, warn};
 
+use crate::base::Closed;
+use crate::error::Error;
 use crate::fatal::sync_dir;
 use crate::options::{Batches, Options};
+use crate::record::SegmentNo;
 use crate::segment::{HEADER_BYTES, SegmentHeader, spare_name, unfinished_name};
 use crate::stats::{Counters, Stats};
+use crate::table::Table;
+use crate::verify::{Mark, RawBodies, Verified};
 
 /// What the keeper is told.
 pub(crate) enum Errand {
     /// A released segment's file is no longer read.
-    Recycle(PathBuf),
+    Recycle(Closed),
     /// The same, and it was damaged. A start reads all of the newest segment (J2): a bad sector of an earlier life would end it.
-    Discard(PathBuf),
+    Discard(SegmentNo),
     /// A spare was taken.
     Taken,
+    /// Somebody waits for the errands before this one.
+    Tell(oneshot::Sender<()>),
 }
 
 /// A file ready for use.
@@ -38,7 +47,7 @@ pub(crate) struct Spare {
 /// Spares of one journal.
 pub(crate) struct Spares {
     host: Host,
-    dir: PathBuf,
+    table: Arc<Table>,
     segment_bytes: u64,
     target: usize,
     expected: Batches,
@@ -74,22 +83,13 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 impl Spares {
     pub(crate) fn new(
         host: Host,
-        dir: &Path,
+        table: Arc<Table>,
         options: &Options,
         stats: Arc<Stats>,
         errands: UnboundedSender<Errand>,
     ) -> Spares {
         let &Options { segment_bytes, spares: target, expected, .. } = options;
-        Spares {
-            host,
-            dir: dir.to_owned(),
-            segment_bytes,
-            target,
-            expected,
-            stats,
-            ready: Mutex::default(),
-            errands,
-        }
+        Spares { host, table, segment_bytes, target, expected, stats, ready: Mutex::default(), errands }
     }
 
     fn count(&self) -> usize {
@@ -120,7 +120,7 @@ impl Spares {
     /// Takes over the spare files that an earlier boot left; removes those beyond the target.
     pub(crate) async fn adopt(&self, names: &[String]) -> benteng_host::Result<()> {
         for name in names {
-            let path = self.dir.join(name);
+            let path = self.table.dir.join(name);
             match self.inspect(&path).await? {
                 Some(spare) if self.count() < self.target => self.put(spare),
                 _ => self.host.disk.remove(&path).await?,
@@ -151,7 +151,7 @@ impl Spares {
 
     /// Whether the device has room for more spares than the target.
     async fn is_ample(&self) -> benteng_host::Result<bool> {
-        let space = self.host.disk.space(&self.dir).await?;
+        let space = self.host.disk.space(&self.table.dir).await?;
         Ok(space.free > space.total / AMPLE_PART)
     }
 
@@ -170,9 +170,9 @@ impl Spares {
     async fn remove(&self, path: &Path) -> benteng_host::Result<()> {
         let disk = &self.host.disk;
         // Under a name that the next start removes: a segment that lacks its end is none.
-        let doomed = self.dir.join(unfinished_name(random_u64(&*self.host.random)));
+        let doomed = self.table.dir.join(unfinished_name(random_u64(&*self.host.random)));
         disk.rename(path, &doomed).await?;
-        sync_dir(&self.host, &self.dir).await;
+        sync_dir(&self.host, &self.table.dir).await;
         let file = disk.open(&doomed, Open::Write).await?;
         let mut left = file.len().await?;
         while left > FREED_AT_ONCE {
@@ -181,21 +181,60 @@ impl Spares {
             sleep(&*self.host.clock, FREED_EVERY).await;
         }
         disk.remove(&doomed).await?;
-        sync_dir(&self.host, &self.dir).await;
+        sync_dir(&self.host, &self.table.dir).await;
         Ok(())
     }
 
+    /// Waits until the keeper is done with what has been released.
+    pub(crate) async fn caught_up(&self) {
+        let (tell, told) = oneshot::channel();
+        // A keeper that is gone has nothing left to do.
+        let _ = self.errands.send(Errand::Tell(tell));
+        let _ = told.await;
+    }
+
+    /// Reads a released segment a last time (I4): many live too briefly for a scrub, and new records would go to the same
+    /// sectors. Says whether it is sound to its end; it is given up unread if the device needs its room (O6).
+    async fn reads_well(&self, segment: Closed) -> benteng_host::Result<bool> {
+        let mut mark = Mark::default();
+        loop {
+            let needed = self.count() < self.target;
+            if !needed && !self.is_ample().await? {
+                return Ok(false);
+            }
+            let began = self.host.clock.now();
+            match self.table.verify_within(segment, mark, SLICE_BYTES, RawBodies::Read).await {
+                Ok(Verified { next: Some(next), .. }) if next.segment() < segment.number.0 => mark = next,
+                Ok(_) => return Ok(true),
+                Err(Error::Damaged { segment, offset, why }) => {
+                    self.stats.released_damaged();
+                    let file = self.table.path(segment);
+                    error!(file = %file.display(), offset, why, "a segment that is no longer needed is damaged; it is removed");
+                    return Ok(planted(Bug::DamageRecycled));
+                }
+                Err(error) => {
+                    warn!(%error, "a segment that is no longer needed is removed without a last reading");
+                    return Ok(false);
+                }
+            }
+            if !needed {
+                sleep(&*self.host.clock, self.host.clock.now().since(began) * REST).await;
+            }
+        }
+    }
+
     /// Turns the file of a released segment into a spare, or removes it.
-    async fn recycle(&self, path: &Path) -> benteng_host::Result<()> {
-        let wanted =
-            self.count() < self.target || self.count() < self.target + KEPT && self.is_ample().await?;
+    async fn recycle(&self, segment: Closed) -> benteng_host::Result<()> {
+        let path = &self.table.path(segment.number);
+        let wanted = self.reads_well(segment).await?
+            && (self.count() < self.target || self.count() < self.target + KEPT && self.is_ample().await?);
         let spare = if wanted { self.inspect(path).await? } else { None };
         match spare {
             Some(spare) => {
-                let to = self.dir.join(spare_name(random_u64(&*self.host.random)));
+                let to = self.table.dir.join(spare_name(random_u64(&*self.host.random)));
                 self.host.disk.rename(path, &to).await?;
                 // J5: the old name is durably gone before the header is overwritten.
-                sync_dir(&self.host, &self.dir).await;
+                sync_dir(&self.host, &self.table.dir).await;
                 self.put(Spare { path: to, ..spare });
                 probe("journal_segment_recycled");
             }
@@ -208,7 +247,7 @@ impl Spares {
     async fn make(&self, before: &Counters) -> benteng_host::Result<()> {
         let disk = &self.host.disk;
         let id = random_u64(&*self.host.random);
-        let unfinished = self.dir.join(unfinished_name(id));
+        let unfinished = self.table.dir.join(unfinished_name(id));
         let made = async {
             let file = disk.open(&unfinished, Open::CreateNew).await?;
             let mut at = 0;
@@ -227,9 +266,9 @@ impl Spares {
                 at += n;
                 sleep(&*self.host.clock, self.host.clock.now().since(began) * REST).await;
             }
-            let path = self.dir.join(spare_name(id));
+            let path = self.table.dir.join(spare_name(id));
             disk.rename(&unfinished, &path).await?;
-            sync_dir(&self.host, &self.dir).await;
+            sync_dir(&self.host, &self.table.dir).await;
             benteng_host::Result::Ok(path)
         };
         match made.await {
@@ -292,8 +331,10 @@ impl Spares {
 
     async fn run(&self, errand: Errand) {
         let done = match errand {
-            Errand::Recycle(path) => self.recycle(&path).await,
-            Errand::Discard(path) => self.remove(&path).await,
+            Errand::Recycle(segment) => self.recycle(segment).await,
+            Errand::Discard(number) => self.remove(&self.table.path(number)).await,
+            // Whoever asked may be gone.
+            Errand::Tell(tell) => tell.send(()).or(Ok(())),
             Errand::Taken => Ok(()),
         };
         if let Err(error) = done {

@@ -18,6 +18,8 @@ pub struct Counters {
     pub claims: u64,
     /// Segments begun.
     pub rolls: u64,
+    /// Released segments whose last reading found damage.
+    pub released_damaged: u64,
 }
 
 pub(crate) struct Stats {
@@ -27,6 +29,7 @@ pub(crate) struct Stats {
     batches: Counted,
     claims: Counted,
     rolls: Counted,
+    released_damaged: Counted,
     stalled: AtomicBool,
     sync_seconds: metrics::Histogram,
 }
@@ -67,6 +70,9 @@ impl Stats {
             ),
             claims: counter(metrics::counter!("benteng_journal_claims_total", "journal" => journal.clone())),
             rolls: counter(metrics::counter!("benteng_journal_rolls_total", "journal" => journal.clone())),
+            released_damaged: counter(
+                metrics::counter!("benteng_journal_released_damaged_total", "journal" => journal.clone()),
+            ),
             stalled: AtomicBool::new(false),
             sync_seconds: metrics::histogram!("benteng_journal_sync_seconds", "journal" => journal),
         }
@@ -93,6 +99,10 @@ impl Stats {
         self.rolls.add(1);
     }
 
+    pub(crate) fn released_damaged(&self) {
+        self.released_damaged.add(1);
+    }
+
     pub(crate) fn set_stalled(&self, stalled: bool) {
         self.stalled.store(stalled, Ordering::Relaxed);
     }
@@ -109,6 +119,7 @@ impl Stats {
             batches: self.batches.get(),
             claims: self.claims.get(),
             rolls: self.rolls.get(),
+            released_damaged: self.released_damaged.get(),
         }
     }
 }

@@ -30,7 +30,6 @@ pub(crate) struct Reader {
 /// read under way never sees another life of it.
 pub(crate) struct Segment {
     pub(crate) number: SegmentNo,
-    path: PathBuf,
     state: Mutex<State>,
 }
 
@@ -66,9 +65,10 @@ impl Drop for Segment {
     fn drop(&mut self) {
         let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
         if let Some(tell) = state.released.take() {
-            let errand = if state.damaged { Errand::Discard } else { Errand::Recycle };
+            let errand =
+                if state.damaged { Errand::Discard(self.number) } else { Errand::Recycle(state.extent) };
             // The keeper may be gone: then the next boot tidies up.
-            let _ = tell.send(errand(std::mem::take(&mut self.path)));
+            let _ = tell.send(errand);
         }
     }
 }
@@ -106,7 +106,6 @@ impl Table {
     pub(crate) fn insert(&self, extent: Closed, sealed: bool, reader: Option<Arc<Reader>>) -> Arc<Segment> {
         let segment = Arc::new(Segment {
             number: extent.number,
-            path: self.path(extent.number),
             state: Mutex::new(State { reader, extent, sealed, damaged: false, released: None }),
         });
         self.inner().segments.insert(extent.number, segment.clone());

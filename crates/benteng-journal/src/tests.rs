@@ -5,6 +5,7 @@ mod cipher;
 mod crash;
 mod life;
 mod real;
+mod released;
 mod rules;
 mod world;
 

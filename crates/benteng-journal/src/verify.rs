@@ -4,6 +4,7 @@
 use benteng_host::Source;
 use bytes::Bytes;
 
+use crate::base::Closed;
 use crate::error::Error;
 use crate::read::UNSOUND;
 use crate::record::{Place, SegmentNo};
@@ -73,14 +74,23 @@ impl Table {
         let live = self.all().into_iter().find(|segment| segment.number > mark.behind);
         // Held to the end: its file is not recycled under this read.
         let Some(segment) = live else { return Ok(Verified::default()) };
-        let number = segment.number;
+        self.verify_within(segment.extent().0, mark, budget, raw).await
+    }
+
+    /// The same in one segment, live or released.
+    pub(crate) async fn verify_within(
+        &self,
+        Closed { number, end, .. }: Closed,
+        mark: Mark,
+        budget: u64,
+        raw: RawBodies<'_>,
+    ) -> Result<Verified, Error> {
         // Opened anew: the header may have rotted since it was read.
         let reader = self.open(number, Source::Device).await.map_err(|e| e.or_damaged(number, 0))?;
         let (offset, record) = match mark.within {
             Some(within) if within.segment == number => (within.offset, within.record),
             _ => (HEADER_BYTES, 0),
         };
-        let end = segment.extent().0.end;
         let mut walk = Walk::new(reader.file.clone(), reader.life, offset, record, end);
         let mut bytes = 0;
         if record == 0 {

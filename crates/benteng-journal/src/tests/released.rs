@@ -1,0 +1,72 @@
+//! The last reading of a released segment (I4). Found by `tools/nemesis singles`: there was none.
+
+use bytes::Bytes;
+
+use super::rules::quiet;
+use super::{Bench, ENTRY, append, segment_path};
+use crate::{Body, Journal, Mark, RawBodies, Record, Release};
+
+/// A whole scrub; returns how many released segments were damaged.
+async fn scrubbed(journal: &Journal) -> u64 {
+    let mut next = Some(Mark::default());
+    while let Some(mark) = next {
+        next = journal.verify(mark, u64::MAX, RawBodies::Read).await.expect("what lives is sound").next;
+    }
+    journal.counters().released_damaged
+}
+
+/// Whether some file has these contents.
+fn is_kept(bench: &Bench, contents: &[u8]) -> bool {
+    bench.world.files().iter().any(|path| bench.world.contents(path) == contents)
+}
+
+#[test]
+fn i4_only_a_sound_file_is_used_again() {
+    // The header, its padding, the base, the first body and the last one, which is slices away.
+    for flipped in [None, Some(20), Some(2000), Some(4100), Some(9000), Some((3 << 20) - 1)] {
+        let mut bench = Bench::new(40);
+        bench.options.segment_bytes = 4 << 20;
+        bench.boot(async |journal, _, _| {
+            for _ in 0..6 {
+                let body = Body::Raw(vec![vec![7; 512 << 10].into()]);
+                let pending = journal.submit(vec![Record { kind: ENTRY, tag: Bytes::new(), body }]).await;
+                pending.expect("runs").await.expect("is durable");
+            }
+            let newest = journal.roll().await.expect("rolls");
+            if let Some(at) = flipped {
+                bench.world.tamper(&segment_path(1), |bytes| bytes[at] ^= 4);
+            }
+            let contents = bench.world.contents(&segment_path(1));
+            journal.release(Release::Before(newest)).await.expect("releases");
+            assert_eq!(scrubbed(&journal).await, u64::from(flipped.is_some()), "{flipped:?}");
+            assert_eq!(is_kept(&bench, &contents), flipped.is_none(), "{flipped:?}");
+        });
+    }
+}
+
+#[test]
+fn i4_a_segment_that_a_start_gives_up_is_read_too() {
+    let bench = Bench::new(41);
+    bench.boot(async |journal, _, _| journal.close().await.expect("closes"));
+    bench.world.tamper(&segment_path(1), |bytes| bytes[2000] ^= 1);
+    let contents = bench.world.contents(&segment_path(1));
+    assert_eq!(bench.boot(async |journal, _, _| scrubbed(&journal).await), Some(1));
+    assert!(!is_kept(&bench, &contents));
+    assert_eq!(bench.boot(async |journal, _, _| scrubbed(&journal).await), Some(0));
+}
+
+#[test]
+fn o6_room_that_is_needed_does_not_wait_for_a_reading() {
+    let bench = Bench::new(42);
+    bench.boot(async |journal, _, _| {
+        append(&journal, "satu").await;
+        let newest = journal.roll().await.expect("rolls");
+        quiet(&bench).await;
+        bench.world.tamper(&segment_path(1), |bytes| bytes[2000] ^= 1);
+        let used = bench.world.used();
+        bench.world.set_capacity(Some(used / 19 * 20));
+        journal.release(Release::Before(newest)).await.expect("releases");
+        assert_eq!(scrubbed(&journal).await, 0);
+        assert_eq!(used - bench.world.used(), bench.options.segment_bytes);
+    });
+}
