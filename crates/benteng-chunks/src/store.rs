@@ -215,6 +215,21 @@ impl Store {
         }
     }
 
+    /// Puts `chunk` in the place of a quarantined one whose checksums it has: that needs no key, and brings back nothing
+    /// that has gone. Says whether it did.
+    ///
+    /// Errors and cancellation: as [`Store::append`].
+    pub async fn restore(&self, chunk: NewChunk) -> Result<bool, Error> {
+        let header = ChunkHeader::verified(&chunk)?;
+        self.reserve.admit(u64::from(header.len)).await?;
+        match self.index.get(header.id)? {
+            Some(Entry::Live(live)) if live.header == header && self.index.is_quarantined(header.id) => {
+                Ok(self.pipeline.run(Work::Copy(header, chunk.bytes, live.place)).await? == Outcome::Done)
+            }
+            _ => Ok(false),
+        }
+    }
+
     /// The bytes of some frames, each held against its checksum (I4).
     ///
     /// Errors: `NotFound`; `Corrupt`, also where the device cannot read it: the chunk is quarantined, never served; `Range`.

@@ -4,7 +4,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use benteng_chunks::{Mark, Store};
+use benteng_chunks::{Mark, NewChunk, Store};
 use benteng_host::Buffer;
 use benteng_meta::ids::*;
 use bytes::Bytes;
@@ -54,6 +54,10 @@ fn failed(error: benteng_chunks::Error) -> CopyError {
     CopyError::Failed(error.to_string())
 }
 
+fn new(Chunk { id, origin, frame_bytes, frame_crcs, bytes }: Chunk) -> NewChunk {
+    NewChunk { id, origin, frame_bytes, frame_crcs, bytes: vec![bytes] }
+}
+
 impl Disk {
     /// Its id.
     pub(crate) fn id(&self) -> StoreId {
@@ -63,14 +67,13 @@ impl Disk {
     /// Keeps a chunk; returns once it is durable.
     pub(crate) async fn append(&self, chunk: Chunk) -> Result<(), CopyError> {
         let id = chunk.id;
-        let new = benteng_chunks::NewChunk {
-            id,
-            origin: chunk.origin,
-            frame_bytes: chunk.frame_bytes,
-            frame_crcs: chunk.frame_crcs,
-            bytes: vec![chunk.bytes],
-        };
-        self.0.append(new).await.map_err(|e| said(id, e))
+        self.0.append(new(chunk)).await.map_err(|e| said(id, e))
+    }
+
+    /// Puts a chunk in the place of a damaged copy that had the same checksums; says whether it did.
+    pub(crate) async fn restore(&self, chunk: Chunk) -> Result<bool, CopyError> {
+        let id = chunk.id;
+        self.0.restore(new(chunk)).await.map_err(|e| said(id, e))
     }
 
     /// Whole frames of a chunk, their checksums verified.

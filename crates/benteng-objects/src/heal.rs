@@ -86,6 +86,27 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
     Ok(Healed::Stuck)
 }
 
+/// Makes a damaged copy good that no live row names, and that the repair queue therefore does not take. It may not go
+/// before its time (I8), and until then it would keep its segment on a failing stretch of the device.
+///
+/// Errors: the disk's.
+pub(crate) async fn restore_unnamed(core: &Core, chunk: ChunkId) -> Result<(), CopyError> {
+    if wanted(core, chunk)? != Wanted::Nowhere {
+        return Ok(());
+    }
+    for node in sources(core, chunk)? {
+        // Peers remove at times of their own.
+        let Ok(theirs) = core.copies.fetch(node, chunk, FETCH).await else { continue };
+        let bytes = theirs.bytes.len();
+        if core.copies.disk().restore(theirs).await? {
+            core.scrubbing.mended();
+            pace(core, bytes).await;
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Whether the copy here may stay. One that was found wrong is read again and must authenticate: good
 /// checksums prove only that it is what was written here. A wrong one is kept apart.
 async fn is_good_here(
@@ -147,8 +168,8 @@ fn wanted(core: &Core, chunk: ChunkId) -> Result<Wanted, CopyError> {
 /// Damaged copies that are looked at by their rows; of more than these all are taken for wanted.
 const LOOK_MAX: usize = 1000;
 
-/// The damaged copies on this node that are to be made good. One that no live row names waits for its removal
-/// like any other: nobody can repair it, and the site lacks nothing.
+/// The damaged copies on this node that are to be made good. With one that no live row names the site lacks
+/// nothing: see [`restore_unnamed`].
 pub(crate) fn to_mend(core: &Core) -> Vec<ChunkId> {
     let mut damaged = core.copies.disk().quarantined();
     let mut looked = 0;

@@ -340,6 +340,11 @@ async fn chunks(core: &Core, budget: u64, asked: u64) -> Result<Step, CopyError>
     let found = u64::try_from(new).unwrap_or(u64::MAX);
     metrics::counter!("benteng_objects_scrub_found_total").increment(found);
     core.scrubbing.change(|pass| pass.found += found);
+    for chunk in &done.corrupt {
+        if let Err(e) = heal::restore_unnamed(core, *chunk).await {
+            tracing::warn!(%chunk, error = %e, "a damaged copy waits for the next scrub, or its removal");
+        }
+    }
     Ok(advance(core, asked, done.bytes, |pass| {
         pass.started.get_or_insert(now);
         pass.after = done.next;

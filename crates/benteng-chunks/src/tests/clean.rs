@@ -209,3 +209,26 @@ fn a_chunk_behind_a_damaged_record_header_is_still_copied_out() {
         assert!(!bench.world.files().contains(&path));
     });
 }
+
+/// Found by `tools/nemesis singles`: mended and cleaned before a scrub came by, its segment became a spare.
+#[test]
+fn i4_a_corrupt_chunk_is_restored_only_by_its_equal_and_its_file_goes() {
+    let bench = Bench::new(15);
+    bench.boot(async |store| {
+        dirty(&store).await;
+        let restore = async |chunk| store.restore(chunk).await.expect("runs");
+        assert!(!restore(chunk(5, LEN)).await, "nothing is known against it");
+        let (path, at) = bench.find(&chunk(5, LEN))[0].clone();
+        bench.world.tamper(&path, |bytes| bytes[at] ^= 1);
+        let damaged = bench.world.contents(&path);
+        assert!(matches!(store.read(id(5), 0..1).await, Err(Error::Corrupt { .. })));
+        assert!(!restore(crate::NewChunk { id: id(5), ..chunk(6, LEN) }).await, "other bytes");
+        assert!(!restore(chunk(999, LEN)).await, "it never was here");
+        assert!(restore(chunk(5, LEN)).await);
+        while store.clean().await.expect("cleans").segment.is_some() {}
+        assert_dirty(&store).await;
+        pause(&bench).await;
+        assert_eq!(store.journal.counters().released_damaged, 1);
+        assert!(bench.world.files().iter().all(|file| bench.world.contents(file) != damaged));
+    });
+}

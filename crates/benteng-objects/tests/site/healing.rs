@@ -173,13 +173,16 @@ async fn i4_a_damaged_copy_of_what_was_deleted_is_nobodys_trouble() {
     let bucket = objects.create_bucket("data", "ani").await.unwrap();
     let bytes = block(1, 13_000_000);
     put(&objects, &bucket, "k", &bytes).await.unwrap();
+    site.settled().await;
     // A reader keeps what is deleted from its removal (O5).
     let reading = objects.get(&bucket, "k", GetOptions::default()).await.unwrap();
     objects.delete(&bucket, vec![benteng_meta::DeleteKey { key: "k".into(), if_match: None }]).await.unwrap();
     let store = site.node(1).store();
     let (chunk, _) = store.list(None, 1).unwrap()[0];
     let cipher = store.read(chunk, 3..4).await.unwrap();
-    assert_eq!(flip(&site.dir().join("node-1/chunks"), &cipher[..32]), 1);
+    for node in [3, 2, 1] {
+        assert_eq!(flip(&site.dir().join(format!("node-{node}/chunks")), &cipher[..32]), 1);
+    }
     assert!(store.read(chunk, 3..4).await.is_err());
     assert_eq!(store.quarantined(), [chunk]);
     // Nobody can repair it, and nothing is lacking: it waits for its removal like the good copies.
@@ -188,6 +191,26 @@ async fn i4_a_damaged_copy_of_what_was_deleted_is_nobodys_trouble() {
     drop(reading);
     until("its removal", async || store.quarantined().is_empty()).await;
     site.settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i4_a_damaged_copy_of_what_was_deleted_is_restored_while_a_peer_has_it() {
+    let site = Site::of(3).await;
+    let objects = site.node(1).objects();
+    let bucket = objects.create_bucket("data", "ani").await.unwrap();
+    put(&objects, &bucket, "k", &block(1, 13_000_000)).await.unwrap();
+    site.settled().await;
+    let _reading = objects.get(&bucket, "k", GetOptions::default()).await.unwrap();
+    objects.delete(&bucket, vec![benteng_meta::DeleteKey { key: "k".into(), if_match: None }]).await.unwrap();
+    let store = site.node(1).store();
+    let (chunk, _) = store.list(None, 1).unwrap()[0];
+    let cipher = store.read(chunk, 3..4).await.unwrap();
+    assert_eq!(flip(&site.dir().join("node-1/chunks"), &cipher[..32]), 1);
+    objects.scrub(NodeId(1)).await.unwrap();
+    until("the scrub has restored it", async || {
+        store.read(chunk, 3..4).await.is_ok_and(|read| read == cipher) && store.quarantined().is_empty()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
