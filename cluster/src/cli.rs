@@ -364,6 +364,9 @@ pub(crate) enum UserVerb {
         /// Read the password from the first line of standard input.
         #[arg(long)]
         password_stdin: bool,
+        /// Give it the buckets, schemas and tables that a deleted user of this name has left.
+        #[arg(long)]
+        inherit: bool,
     },
     /// Users of the site.
     List,

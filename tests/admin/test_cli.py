@@ -96,6 +96,31 @@ def test_users_and_keys(cli, name, endpoints):
     cli("user", "delete", name)
 
 
+@pytest.mark.parametrize("kind", ["bucket", "schema", "table or view"])
+def test_nobody_inherits_by_having_the_same_name(cli, name, endpoints, kind):
+    thing = name.replace("-", "")
+    make, drop = {
+        "bucket": (["bucket", "create", thing], ["bucket", "delete", thing]),
+        "schema": (["sql", "-c", f"CREATE SCHEMA {thing}"], ["sql", "-c", f"DROP SCHEMA {thing}"]),
+        "table or view": (["sql", "-c", f"CREATE VIEW {thing} AS SELECT 1 AS a"], ["sql", "-c", f"DROP VIEW {thing}"]),
+    }[kind]
+
+    def comes_and_goes(words, *how):
+        password = cli.json("user", "create", name, *how)["password"]
+        key = cli.json("key", "create", "--user", name)
+        own = {"PGUSER": name, "PGPASSWORD": password, "BENTENG_ADMIN_TOKEN": f"{key['access_key_id']}:{key['secret_access_key']}"}
+        subprocess.run([cli.binary, *words], check=True, env={**os.environ, **endpoints, **own})
+        assert "already exists" in cli("user", "create", name, "--role", "sistem", code=1)[1]
+        cli("user", "delete", name)
+
+    comes_and_goes(make, "--role", "walidata")
+    _, said = cli("user", "create", name, "--role", "sistem", code=1)
+    assert f'{kind} "{"public." if kind == "table or view" else ""}{thing}"' in said and "--inherit" in said
+    assert name not in cli("user", "list")[0]
+    comes_and_goes(drop, "--role", "sistem", "--inherit")
+    comes_and_goes(["bucket", "list"], "--role", "sistem")
+
+
 def test_given_passwords_are_used(cli, name, endpoints):
     cli("user", "create", name, "--role", "admin", "--password-stdin", text="a password of mine\n")
     env = {"PGUSER": name, "PGPASSWORD": "a password of mine"}

@@ -13,9 +13,9 @@ use crate::output::{done, pairs, plain, result, table};
 pub(crate) async fn user(global: &Global, verb: UserVerb) -> Result<()> {
     let client = Client::find(global)?;
     match verb {
-        UserVerb::Create { name, roles, opd, password_stdin } => {
+        UserVerb::Create { name, roles, opd, password_stdin, inherit } => {
             let password = if password_stdin { Some(first_line()?) } else { None };
-            let request = UserRequest { name, roles, opd, password };
+            let request = UserRequest { name, roles, opd, password, inherit };
             let user: UserAnswer = client.post(&["users"], &request).await?;
             result(global.output, &user, |user| {
                 let mut lines = vec![("user", plain(&user.name)), ("roles", user.roles.join(", "))];

@@ -383,6 +383,9 @@ pub struct UserRequest {
     /// Its password; generated and answered if absent.
     #[serde(default)]
     pub password: Option<String>,
+    /// Whether it is to own what a deleted user of its name has left; else such a name is refused.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inherit: bool,
 }
 
 /// A created user.

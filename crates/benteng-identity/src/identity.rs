@@ -9,7 +9,7 @@ use benteng_meta::{AccessKeyRow, Command, Mark, Role, Scram, UserRow, key, query
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use crate::{ANONYMOUS, Error, ITERATIONS_DEFAULT, Principal, Result, Secret, make_scram, scram};
+use crate::{ANONYMOUS, Error, ITERATIONS_DEFAULT, Principal, Result, Secret, estate, make_scram, scram};
 
 /// Access key ids are this and so many letters: 90 bits.
 const ID_PREFIX: &str = "BT";
@@ -159,9 +159,15 @@ impl Identity {
     }
 
     /// Deletes a user and its access keys. Buckets that it owns stay, administrators reach them; they belong to the
-    /// name, and so to whoever is given it next.
+    /// name, and so to whoever is given it next ([`Identity::left_to`]).
     pub async fn delete_user(&self, name: &str) -> Result<()> {
         self.revoke(Command::DeleteUser { name: name.to_owned() }).await
+    }
+
+    /// What a new user of this name would own, as of now and in words: the first bucket, schema and table, where there are
+    /// any. Empty if the name is a user's.
+    pub async fn left_to(&self, name: &str) -> Result<Vec<String>> {
+        estate::left_to(self.group.read().await?.as_ref(), name)
     }
 
     /// Users in order of name after `after`, at most `limit`, as of now.

@@ -12,6 +12,7 @@
 mod action; // what can be asked for, and on what
 mod authorize; // role x action: the one decision
 mod error; // why a look-up or a change failed
+mod estate; // what a deleted user has left
 mod identity; // the handle that doors use
 mod principal; // who calls
 mod scram; // password verifiers

@@ -77,12 +77,28 @@ async fn create_user(
     let request: UserRequest = json(body).await?;
     caller.may(Action::ManageUsers, Resource::User(&request.name))?;
     let roles = request.roles.iter().map(|role| parse_role(role)).collect::<Result<Vec<Role>, _>>()?;
+    if !request.inherit {
+        owns_nothing(&identity, &request.name).await?;
+    }
     let given = request.password.map(Zeroizing::new);
     let generated = if given.is_some() { None } else { Some(password(random.as_ref())) };
     let password = given.as_ref().or(generated.as_ref()).map(|text| text.as_str());
     identity.create_user(&request.name, roles, request.opd, password).await?;
     let password = generated.map(|text| text.to_string());
     Ok((StatusCode::CREATED, Json(UserAnswer { name: request.name, roles: request.roles, password })))
+}
+
+/// Nobody gets another's records by having the same name.
+async fn owns_nothing(identity: &Identity, name: &str) -> Result<(), ApiError> {
+    let left = identity.left_to(name).await?;
+    if left.is_empty() {
+        return Ok(());
+    }
+    let why = format!(
+        "the name {name:?} still owns things, such as {}; choose another name, or give all of them to the new user with --inherit",
+        left.join(", ")
+    );
+    Err(ApiError::new(StatusCode::CONFLICT, "name_still_owns", why))
 }
 
 fn parse_role(text: &str) -> Result<Role, ApiError> {
