@@ -4,6 +4,7 @@
 //! that writing every byte twice costs more.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -187,6 +188,10 @@ impl Spares {
 
     /// Waits until the keeper is done with what has been released.
     pub(crate) async fn caught_up(&self) {
+        if self.table.leaving.load(Ordering::Relaxed) == 0 {
+            // It may be zeroing a spare, for seconds.
+            return;
+        }
         let (tell, told) = oneshot::channel();
         // A keeper that is gone has nothing left to do.
         let _ = self.errands.send(Errand::Tell(tell));
@@ -334,9 +339,10 @@ impl Spares {
             Errand::Recycle(segment) => self.recycle(segment).await,
             Errand::Discard(number) => self.remove(&self.table.path(number)).await,
             // Whoever asked may be gone.
-            Errand::Tell(tell) => tell.send(()).or(Ok(())),
-            Errand::Taken => Ok(()),
+            Errand::Tell(tell) => return tell.send(()).unwrap_or(()),
+            Errand::Taken => return,
         };
+        self.table.leaving.fetch_sub(1, Ordering::Relaxed);
         if let Err(error) = done {
             warn!(%error, "released journal segment is not recycled; the next start removes it");
             sleep(&*self.host.clock, RETRY_MIN).await;

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
@@ -79,6 +80,8 @@ pub(crate) struct Table {
     pub(crate) dir: PathBuf,
     pub(crate) store: Uuid,
     pub(crate) cipher: Arc<dyn SegmentCipher>,
+    /// Released segments that the keeper is not done with.
+    pub(crate) leaving: AtomicUsize,
     inner: Mutex<Inner>,
 }
 
@@ -91,7 +94,14 @@ struct Inner {
 
 impl Table {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path, store: Uuid, cipher: Arc<dyn SegmentCipher>) -> Table {
-        Table { disk, dir: dir.to_owned(), store, cipher, inner: Mutex::default() }
+        Table {
+            disk,
+            dir: dir.to_owned(),
+            store,
+            cipher,
+            leaving: AtomicUsize::new(0),
+            inner: Mutex::default(),
+        }
     }
 
     /// Where the file of segment `number` lies.
@@ -133,6 +143,7 @@ impl Table {
     pub(crate) fn release(&self, number: SegmentNo, keeper: &UnboundedSender<Errand>) {
         let segment = self.inner().segments.remove(&number);
         if let Some(segment) = segment {
+            self.leaving.fetch_add(1, Ordering::Relaxed);
             segment.state().released = Some(keeper.clone());
         }
     }
