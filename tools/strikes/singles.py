@@ -99,6 +99,9 @@ class Bit:
             written = list(stretches(file, place == "chunks" or (place == "log" and draw.random() < 0.5)))
             # What was written just now is outside the fault model (J3).
             time.sleep(0.1)
+        if not any(written):
+            # A table that is just being begun.
+            return file.close()
         bit = cls(site, node, file, draw.choice(draw.choices(written, map(len, written))[0]))
         bit.wrong = bytes([bit.byte()[0] ^ 1 << draw.randrange(8)])
         os.pwrite(file.fileno(), bit.wrong, bit.at)
