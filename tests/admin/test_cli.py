@@ -117,7 +117,7 @@ def test_nobody_inherits_by_having_the_same_name(cli, name, endpoints, kind):
     _, said = cli("user", "create", name, "--role", "sistem", code=1)
     assert f'{kind} "{"public." if kind == "table or view" else ""}{thing}"' in said and "--inherit" in said
     assert name not in cli("user", "list")[0]
-    comes_and_goes(drop, "--role", "sistem", "--inherit")
+    comes_and_goes(drop, "--role", "produsen", "--inherit")
     comes_and_goes(["bucket", "list"], "--role", "sistem")
 
 
