@@ -86,9 +86,8 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
     Ok(Healed::Stuck)
 }
 
-/// Makes a damaged copy good that no live row names, and that the repair queue therefore does not take. Until its removal
-/// it would keep its segment, and all that lives there, on a failing stretch of the device. If no peer has it, it goes as
-/// soon as nobody can read it (I8; decision 0030).
+/// Makes a damaged copy good that no live row names, and that the repair queue therefore does not take. It may not go
+/// before its time (I8), and until then it would keep its segment on a failing stretch of the device.
 ///
 /// Errors: the disk's.
 pub(crate) async fn restore_unnamed(core: &Core, chunk: ChunkId) -> Result<(), CopyError> {
@@ -102,12 +101,8 @@ pub(crate) async fn restore_unnamed(core: &Core, chunk: ChunkId) -> Result<(), C
         if core.copies.disk().restore(theirs).await? {
             core.scrubbing.mended();
             pace(core, bytes).await;
-            return Ok(());
+            break;
         }
-    }
-    if crate::removal::is_beyond_readers(core, chunk).await.map_err(|e| CopyError::Failed(e.to_string()))? {
-        tracing::warn!(%chunk, "a damaged copy of what was deleted is removed early: no peer gave a good one");
-        core.copies.disk().remove(vec![chunk]).await?;
     }
     Ok(())
 }

@@ -2,10 +2,9 @@
 //! I8), and says so; the leader forgets the rows when all stores have.
 
 use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{KvView, Mono, Visit, probe, sleep};
+use benteng_host::{KvView, Mono, Visit, probe};
 use benteng_meta::codec;
 use benteng_meta::ids::*;
 use benteng_meta::{Command, DeadBlobRow, DeadPartRow, FloorRow, SiteRow, key, query};
@@ -17,8 +16,6 @@ use crate::{Error, Result};
 /// Dead rows looked at per round, and chunks per removal.
 const PAGE: usize = 200;
 const REMOVE_MAX: usize = 256;
-/// Between two pages of a search: requests go on.
-const PAUSE: Duration = Duration::from_millis(1);
 
 /// What this node has removed and published.
 #[derive(Default)]
@@ -207,36 +204,14 @@ impl Dead {
 pub(crate) fn waiting(
     view: &dyn KvView,
     after: Option<&[u8]>,
-    of: &mut dyn FnMut(StateSeq, BlobId, PartNumber, Attempt),
+    of: &mut dyn FnMut(BlobId, PartNumber, Attempt),
 ) -> Result<Option<Bytes>> {
     let mut rows = query::page::<DeadPartRow>(view, &key::table(key::Table::DeadPart), after, PAGE)?;
     for (row_key, row) in &rows {
-        let Dead { seq, blob, part, attempt, .. } = Dead::of(row_key, row)?;
-        of(seq, blob, part, attempt);
+        let Dead { blob, part, attempt, .. } = Dead::of(row_key, row)?;
+        of(blob, part, attempt);
     }
     Ok(if rows.len() == PAGE { rows.pop().map(|(last, _)| last) } else { None })
-}
-
-/// Whether `chunk` waits in a dead row that every reader's floor has passed, and no live row names it (I8).
-pub(crate) async fn is_beyond_readers(core: &Core, chunk: ChunkId) -> Result<bool> {
-    let (mut after, mut died) = (None, None);
-    loop {
-        let view = core.group.local()?;
-        after = waiting(&*view, after.as_deref(), &mut |seq, blob, part, attempt| {
-            if (blob, part, attempt) == (chunk.blob, chunk.part, chunk.attempt) {
-                died = Some(seq);
-            }
-        })?;
-        if let Some(died) = died {
-            let live = query::names_attempt(&*view, chunk.blob, chunk.part, chunk.attempt)?;
-            return Ok(!live && died <= query::floors(&*view)?.0);
-        }
-        if after.is_none() {
-            return Ok(false);
-        }
-        drop(view);
-        sleep(&*core.host.clock, PAUSE).await;
-    }
 }
 
 /// The first blob of `after..=upto` that must stay. Death times grow with the sequence, so it is sought in strides that

@@ -163,7 +163,7 @@ async fn remove_orphans(core: &Core, mut orphans: BTreeSet<ChunkId>) -> Result<(
         }
         // Newer than the look that found them: what died in between stands in a row now.
         let view = core.group.local()?;
-        after = removal::waiting(&*view, after.as_deref(), &mut |_, blob, part, attempt| {
+        after = removal::waiting(&*view, after.as_deref(), &mut |blob, part, attempt| {
             let at = |sequence| ChunkId { blob, part, attempt, sequence };
             let dead: Vec<ChunkId> = orphans.range(at(0)..=at(u32::MAX)).copied().collect();
             dead.iter().for_each(|chunk| {

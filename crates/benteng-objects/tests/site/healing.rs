@@ -253,31 +253,3 @@ async fn a_founder_that_died_half_way_forms_its_site_at_the_next_start() {
     site.settled().await;
     assert_eq!(site.any().objects().bucket("arsip").await.unwrap().id, bucket.id);
 }
-
-/// Found by `tools/nemesis singles --seed 2`: it kept a damaged segment in use for the removal delay.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn i8_a_damaged_last_copy_goes_early_only_when_nobody_can_read_it() {
-    let site = Site::founder().await;
-    site.form_keeping(std::time::Duration::from_hours(24)).await;
-    site.settled().await;
-    let (objects, store) = (site.node(1).objects(), site.node(1).store());
-    let bucket = objects.create_bucket("data", "ani").await.unwrap();
-    put(&objects, &bucket, "k", &block(1, 13_000_000)).await.unwrap();
-    let reading = objects.get(&bucket, "k", GetOptions::default()).await.unwrap();
-    let chunks = store.list(None, 10).unwrap();
-    let (chunk, _) = chunks[3];
-    let cipher = store.read(chunk, 3..4).await.unwrap();
-    assert_eq!(flip(&site.dir().join("node-1/chunks"), &cipher[..32]), 1);
-    let damaged_after_a_scrub = async || {
-        let pass = objects.scrub(NodeId(1)).await.unwrap();
-        until("the end of the pass", async || site.node(1).scrubbed() >= pass).await;
-        store.quarantined()
-    };
-    assert_eq!(damaged_after_a_scrub().await, [chunk], "it lives");
-    objects.delete(&bucket, vec![benteng_meta::DeleteKey { key: "k".into(), if_match: None }]).await.unwrap();
-    assert_eq!(damaged_after_a_scrub().await, [chunk], "a reader still uses it");
-    drop(reading);
-    until("its removal", async || damaged_after_a_scrub().await.is_empty()).await;
-    until("the cleaning of its segment", async || store.segments_damaged() == 0).await;
-    assert_eq!(store.list(None, 10).unwrap(), chunks[..3], "O5: the sound ones have their day");
-}
