@@ -18,8 +18,9 @@ const BYTES: &[f64] =
 const UPKEEP: Duration = Duration::from_secs(5);
 /// Counters of which one event raises an alert. They are there from the start: `increase` does not see a series that
 /// begins at 1 (Prometheus, "Instrumentation", "Avoid missing metrics").
-const ALARMS: [&str; 6] = [
+const ALARMS: [&str; 7] = [
     "benteng_panics_total",
+    "benteng_kv_merged_damaged_total",
     "benteng_objects_copies_not_authentic_total",
     "benteng_objects_dead_marks_on_live_attempts_total",
     "benteng_objects_scrub_found_total",

@@ -62,10 +62,11 @@ groups:
           or increase(benteng_objects_scrub_segments_found_total[1h]) > 0
           or increase(benteng_raft_log_scrub_found_total[1h]) > 0
           or increase(benteng_journal_released_damaged_total[1h]) > 0
+          or increase(benteng_kv_merged_damaged_total[1h]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "Node {{ $labels.instance }} found damage in its chunks or its log"
+          summary: "Node {{ $labels.instance }} found damage in its chunks, its log or its tables"
           runbook: ops/runbooks/damage.md
       - alert: BentengCopiesNotAuthentic
         expr: >-

@@ -4,6 +4,7 @@ import json, signal, subprocess, time
 
 from .cluster import Cluster
 from .load import Load
+from .s3 import S3
 
 WHOLE_MAX = 180
 # Seconds under load before the next node is taken: both releases write, read and lead meanwhile.
@@ -27,6 +28,17 @@ class Mixed(Cluster):
             self.start(node)
         finally:
             self.binary = kept
+
+
+def delete_buckets(cluster):
+    """A bucket comes and goes through each node: a command that an older release lacks would stop that. Breaches."""
+    s3, breaches = S3(cluster, "sementara"), []
+    for node in cluster.nodes:
+        answers = [s3.request(node, "PUT", "")[0], s3.request(node, "DELETE", "")[0]]
+        answers += [s3.request(other, "GET", "", query="list-type=2")[0] for other in cluster.nodes]
+        if answers != [200, 204] + [404] * len(cluster.nodes):
+            breaches.append(f"a bucket that was made and deleted through node {node}, then listed through all: {answers}")
+    return breaches
 
 
 def run(binary, folder, options, draw):
@@ -56,6 +68,9 @@ def run(binary, folder, options, draw):
             paused = max(paused, time.monotonic() - served)
             cluster.wait("the site is whole", WHOLE_MAX, cluster.whole)
             time.sleep(TURN)
+            # Once all run this release its commands are in the log, and there is no way back.
+            if "previous" in cluster.runs.values() or number == len(steps):
+                breaches += delete_buckets(cluster)
             # The leader is killed: the next one may be of the other release.
             leader = cluster.leader() or first
             cluster.signal(signal.SIGKILL, leader)

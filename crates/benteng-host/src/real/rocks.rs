@@ -4,11 +4,12 @@
 //! writes, and another one flushes.
 
 mod chore; // a thread that takes turns while a store is open
-mod free; // the room of merged tables, given back at a pace
+mod free; // merged tables: a last reading, and their room given back at a pace
 mod manifest; // the list of tables, checked before RocksDB trusts it
 mod pace; // merges as slow as keeps up
 mod settings; // how RocksDB is set, and why
 mod succession; // what becomes of a damaged store
+mod table; // one table's file against its checksums
 mod verify; // every block from the device again
 
 use std::io;
@@ -21,6 +22,7 @@ use rocksdb::{
 };
 
 use self::chore::Chore;
+use self::free::Held;
 use self::pace::MergePace;
 pub use self::settings::RocksOptions;
 use self::settings::{SUCCESSOR, database_options};
@@ -49,6 +51,7 @@ pub struct RocksKv {
     verifier: Pool,
     _chores: [Chore; 2],
     db: Arc<DB>,
+    held: Arc<Held>,
     object: Arc<str>,
     path: Arc<PathBuf>,
     condemned: u64,
@@ -76,7 +79,8 @@ impl RocksKv {
         });
         let db = Arc::new(opened.map_err(|e| error("open store", &object, e))?);
         let no_thread = |e| Error::new("open store", &object, e);
-        let freeing = free::start(path).map_err(no_thread)?;
+        let held = Held::new(path);
+        let freeing = held.clone().follow(db.clone()).map_err(no_thread)?;
         let pacing = pace.follow(db.clone(), options.tables_merged().into()).map_err(no_thread)?;
         Ok(Arc::new(RocksKv {
             writer: Pool::start("benteng-kv-write", 1, QUEUED_WRITES),
@@ -84,6 +88,7 @@ impl RocksKv {
             verifier: Pool::start("benteng-kv-verify", 1, QUEUED_FLUSHES),
             _chores: [freeing, pacing],
             db,
+            held,
             object,
             path: Arc::new(path.to_owned()),
             condemned,
@@ -240,12 +245,15 @@ impl Kv for RocksKv {
     fn flush(&self) -> Fut<Result<()>> {
         let (writer, flusher) = (self.writer.queue().clone(), self.flusher.queue().clone());
         let (db, object, path) = (self.db.clone(), self.object.clone(), self.path.clone());
+        let held = self.held.clone();
         Box::pin(async move {
+            // The new table may be merged before the next look at the directory.
+            let flush = move || flush(&db).map(|()| held.take(&db)).map_err(io_error);
             // Through the writer's queue, so that it covers every batch submitted before it;
             // on a thread of its own, so that later batches do not wait for it.
             let flushed = async {
                 let slot = flusher.room().await?;
-                let pass = move || Ok(slot.run(Pace::Slow, move || flush(&db).map_err(io_error)));
+                let pass = move || Ok(slot.run(Pace::Slow, flush));
                 writer.run(Pace::Slow, pass).await?.await
             };
             flushed.await.map_err(|e| Error::new("flush store", object, succession::noted(&path, e)))
@@ -254,8 +262,15 @@ impl Kv for RocksKv {
 
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>> {
         let (queue, object, path) = (self.verifier.queue().clone(), self.object.clone(), self.path.clone());
+        let held = self.held.clone();
         Box::pin(async move {
-            let read = move || verify::read_again(&path, after.as_deref(), budget);
+            let read = move || {
+                let done = verify::read_again(&path, after.as_deref(), budget)?;
+                if done.next.is_none() {
+                    held.catch_up()?;
+                }
+                Ok(done)
+            };
             queue.run(Pace::Slow, read).await.map_err(|e| Error::new("verify store", object, e))
         })
     }

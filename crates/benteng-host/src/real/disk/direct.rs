@@ -31,7 +31,7 @@ const HOT: u8 = 8;
 
 /// What large reads and writes of one disk share.
 #[derive(Default)]
-pub(super) struct Direct {
+pub(in crate::real) struct Direct {
     /// As many buffers as threads have used at once.
     idle: Mutex<Vec<MmapMut>>,
     pages: Pages,
@@ -98,7 +98,7 @@ impl Direct {
     }
 
     /// As [`super::read_at`], from the device however often it is asked.
-    pub(super) fn read_copied(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
+    pub(in crate::real) fn read_copied(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Vec<u8>> {
         let n = super::held(file, offset, n)?;
         self.bypass(file, OFlag::O_RDONLY, |file, buffer| read_blocks(file, buffer, offset, n))
             .unwrap_or_else(|| super::read_at(file, offset, n))

@@ -1,120 +1,247 @@
-//! The room of merged tables is given back one table at a time.
+//! Merged tables are read a last time, and their room is given back one table at a time (decision 0031).
 //!
 //! When a merge ends RocksDB removes all that went into it, hundreds of MiB at once. A device discards what was freed,
-//! and every sync on it waits meanwhile. A file keeps its room as long as it is open (unlink(2)): so the newest tables are
-//! held open here, and those that were removed are closed at a pace. Nothing is ever written, and the end of the
-//! process gives all of it back. (RocksDB's `SstFileManager` does as much; its Rust binding lacks it.)
+//! and every sync on it waits meanwhile. And a merge takes from caches what it can: it does not see what has rotted
+//! beneath them. So each table gets a second name (link(2)), which keeps it until its turn comes, also over a crash.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::chore::Chore;
+use nix::sys::statvfs::statvfs;
+use rocksdb::DB;
 
-/// Tables that are held at most, the newest: they are the next to be merged.
-const HELD_MAX: usize = 256;
+use super::chore::Chore;
+use super::{io_error, table, verify};
+use crate::real::disk::Direct;
+
+/// Endings of a table's own name, and of its second one, which RocksDB leaves alone.
+const OWN: &str = "sst";
+const HELD: &str = "held";
+/// Merged tables that wait at most (I7): older ones go unread, and without a rest.
+const WAITING_MAX: usize = 256;
+/// So do all unless this part of the device is free (O6).
+const AMPLE_PART: u64 = 10;
 /// Between two looks at the store's directory.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How many times as long as it took to free a table nothing is done after it, and how long at most: a device that is
-/// slow at it must still keep up with the merges.
+/// How many times as long as it took to read and free a table nothing is done after it, and how long at most: a device
+/// that is slow at it must still keep up with the merges.
 const REST: u32 = 9;
 const REST_MAX: Duration = Duration::from_millis(100);
 
-/// Watches over the store in `dir`; what is left is freed when the chore is dropped. Errors: the machine gives no thread.
-pub(super) fn start(dir: &Path) -> io::Result<Chore> {
-    let mut held = Held::new(dir);
-    Chore::start("benteng-kv-free", move || held.turn())
+/// The second names of one store's tables.
+pub(super) struct Held {
+    dir: PathBuf,
+    /// One table is read at a time.
+    reading: Mutex<Reading>,
 }
 
-/// Open tables, by their numbers.
-struct Held {
-    dir: PathBuf,
-    tables: BTreeMap<u64, File>,
+#[derive(Default)]
+struct Reading {
+    direct: Direct,
+    /// Merged tables that were damaged, since the store was opened.
+    damaged: u64,
 }
 
 impl Held {
-    fn new(dir: &Path) -> Held {
-        Held { dir: dir.to_owned(), tables: BTreeMap::new() }
+    pub(super) fn new(dir: &Path) -> Arc<Held> {
+        Arc::new(Held { dir: dir.to_owned(), reading: Mutex::default() })
     }
 
-    /// Frees one table that was removed, or else takes hold of new ones. Returns the pause before the next turn.
-    fn turn(&mut self) -> Duration {
-        let is_removed = |file: &File| !file.metadata().is_ok_and(|file| file.nlink() > 0);
-        if let Some((_, removed)) = self.tables.extract_if(.., |_, file| is_removed(file)).next() {
-            let began = Instant::now();
-            drop(removed);
-            return (began.elapsed() * REST).min(REST_MAX);
-        }
-        if let Err(error) = self.hold_newest() {
-            // What is not held is freed at once, and that is all.
+    /// Watches over the tables of `db`. Errors: the machine gives no thread.
+    pub(super) fn follow(self: Arc<Held>, db: Arc<DB>) -> io::Result<Chore> {
+        Chore::start("benteng-kv-free", move || {
+            self.take(&db);
+            self.turn()
+        })
+    }
+
+    /// Gives new tables their second name. One that gets none is freed at once and unread when it is merged.
+    pub(super) fn take(&self, db: &DB) {
+        if let Err(error) = self.link(db) {
             tracing::debug!(store = %self.dir.display(), %error, "new tables are not held");
         }
-        LOOK_EVERY
     }
 
-    fn hold_newest(&mut self) -> io::Result<()> {
-        let mut listed = BTreeMap::new();
-        for entry in fs::read_dir(&self.dir)? {
-            let path = entry?.path();
-            listed.extend(table_number(&path).map(|number| (number, path)));
+    /// Reads and frees all that has been merged by now: a scrub ends behind them.
+    pub(super) fn catch_up(&self) -> io::Result<()> {
+        let mut reading = self.reading();
+        let merged = self.merged()?;
+        merged
+            .iter()
+            .rev()
+            .enumerate()
+            .rev()
+            .try_for_each(|(behind, number)| self.free(&mut reading, *number, behind).map(drop))
+    }
+
+    /// Frees the oldest merged table. Returns the pause before the next turn.
+    fn turn(&self) -> Duration {
+        let mut reading = self.reading();
+        let freed = self.merged().and_then(|merged| match merged.split_first() {
+            Some((oldest, behind)) => self.free(&mut reading, *oldest, behind.len()),
+            None => Ok(LOOK_EVERY),
+        });
+        freed.unwrap_or_else(|error| {
+            tracing::warn!(store = %self.dir.display(), %error, "merged tables are not freed now");
+            LOOK_EVERY
+        })
+    }
+
+    /// Frees a merged table `behind` which so many wait. Returns the rest that is due.
+    fn free(&self, reading: &mut Reading, number: u64, behind: usize) -> io::Result<Duration> {
+        let (path, began) = (self.path(number, HELD), Instant::now());
+        let device = statvfs(&self.dir)?;
+        if behind >= WAITING_MAX || device.blocks_available() <= device.blocks() / AMPLE_PART {
+            metrics::counter!("benteng_kv_merged_unread_total").increment(1);
+            return fs::remove_file(path).map(|()| Duration::ZERO);
         }
-        for (number, path) in listed.into_iter().rev().take(HELD_MAX) {
-            if self.tables.contains_key(&number) {
-                continue;
+        match File::open(&path).and_then(|file| table::check(&file, &reading.direct)) {
+            Ok(()) => {}
+            Err(error)
+                if error.kind() == io::ErrorKind::InvalidData || verify::is_lost(&error.to_string()) =>
+            {
+                reading.damaged += 1;
+                metrics::counter!("benteng_kv_merged_damaged_total").increment(1);
+                tracing::error!(
+                    file = %self.path(number, OWN).display(), %error, found = reading.damaged,
+                    "a table that is no longer needed is damaged; its rows are whole elsewhere, look at the device"
+                );
             }
-            self.tables.insert(number, File::open(path)?);
-            if self.tables.len() > HELD_MAX {
-                self.tables.pop_first();
+            Err(error) => {
+                metrics::counter!("benteng_kv_merged_unread_total").increment(1);
+                tracing::warn!(file = %path.display(), %error, "a merged table goes without a last reading");
+            }
+        }
+        fs::remove_file(path)?;
+        Ok((began.elapsed() * REST).min(REST_MAX))
+    }
+
+    fn link(&self, db: &DB) -> io::Result<()> {
+        let (own, held) = self.list()?;
+        if own.is_subset(&held) {
+            return Ok(());
+        }
+        // Only what the store lists is finished.
+        for live in db.live_files().map_err(io_error)? {
+            let Some((number, _)) = parse(Path::new(&live.name)).filter(|(n, _)| !held.contains(n)) else {
+                continue;
+            };
+            match fs::hard_link(self.path(number, OWN), self.path(number, HELD)) {
+                // Merged, or held, meanwhile.
+                Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists) => {}
+                linked => linked?,
             }
         }
         Ok(())
     }
+
+    /// Tables that have their second name only, oldest first.
+    fn merged(&self) -> io::Result<Vec<u64>> {
+        let (own, held) = self.list()?;
+        Ok(held.difference(&own).copied().collect())
+    }
+
+    /// The numbers of the tables that have their own name, and of those that have the second.
+    fn list(&self) -> io::Result<(BTreeSet<u64>, BTreeSet<u64>)> {
+        let (mut own, mut held) = (BTreeSet::new(), BTreeSet::new());
+        for entry in fs::read_dir(&self.dir)? {
+            match parse(&entry?.path()) {
+                Some((number, OWN)) => own.insert(number),
+                Some((number, HELD)) => held.insert(number),
+                _ => false,
+            };
+        }
+        Ok((own, held))
+    }
+
+    fn path(&self, number: u64, ending: &str) -> PathBuf {
+        self.dir.join(format!("{number:06}.{ending}"))
+    }
+
+    fn reading(&self) -> MutexGuard<'_, Reading> {
+        self.reading.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-/// Of `000042.sst`, 42. RocksDB uses no number twice.
-fn table_number(path: &Path) -> Option<u64> {
-    path.file_name()?.to_str()?.strip_suffix(".sst")?.parse().ok()
+/// Of `000042.sst`, 42 and `sst`. RocksDB uses no number twice for a table that it has listed.
+fn parse(path: &Path) -> Option<(u64, &str)> {
+    Some((path.file_stem()?.to_str()?.parse().ok()?, path.extension()?.to_str()?))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::FileExt;
+
+    use bytes::Bytes;
+
     use super::*;
+    use crate::real::rocks::{RocksKv, RocksOptions};
+    use crate::{Batch, Kv, KvView, Op};
 
-    fn table(dir: &Path, number: usize) -> PathBuf {
-        dir.join(format!("{number:06}.sst"))
-    }
-
-    fn numbers(held: &Held) -> Vec<u64> {
-        held.tables.keys().copied().collect()
+    /// Files that are no tables, under second names; the first of them has its own name, too.
+    fn rubbish(dir: &Path, count: usize) -> Arc<Held> {
+        let held = Held::new(dir);
+        (0..count).for_each(|number| fs::write(held.path(number as u64, HELD), "rows").expect("writes"));
+        fs::hard_link(held.path(0, HELD), held.path(0, OWN)).expect("links");
+        held
     }
 
     #[test]
-    fn tables_that_were_removed_together_go_one_in_each_turn() {
+    fn tables_that_were_merged_together_go_one_in_each_turn() {
         let dir = tempfile::tempdir().expect("tests have a temporary directory");
-        (1..=4).for_each(|number| fs::write(table(dir.path(), number), "rows").expect("writes"));
+        let held = rubbish(dir.path(), 4);
         fs::write(dir.path().join("000005.log"), "no table").expect("writes");
-        let mut held = Held::new(dir.path());
-        assert_eq!(held.turn(), LOOK_EVERY);
-        [1, 2, 4].into_iter().for_each(|number| fs::remove_file(table(dir.path(), number)).expect("removes"));
-        assert_eq!(numbers(&held), [1, 2, 3, 4]);
-        for left in [&[2, 3, 4][..], &[3, 4], &[3]] {
+        for left in [&[0, 2, 3][..], &[0, 3], &[0]] {
             assert!(held.turn() <= REST_MAX);
-            assert_eq!(numbers(&held), left);
+            assert!(held.list().expect("lists").1.iter().eq(left));
         }
-        assert_eq!((held.turn(), numbers(&held)), (LOOK_EVERY, vec![3]));
+        assert_eq!(held.turn(), LOOK_EVERY);
+        assert_eq!(fs::read_dir(dir.path()).expect("lists").count(), 3);
     }
 
     #[test]
-    fn i7_only_the_newest_are_held() {
+    fn i7_of_too_many_that_wait_the_oldest_go_unread() {
         let dir = tempfile::tempdir().expect("tests have a temporary directory");
-        let mut held = Held::new(dir.path());
-        for (from, to) in [(0, HELD_MAX + 10), (HELD_MAX + 10, HELD_MAX + 30)] {
-            (from..to).for_each(|number| fs::write(table(dir.path(), number), "rows").expect("writes"));
-            held.turn();
-            assert_eq!(numbers(&held), ((to - HELD_MAX) as u64..to as u64).collect::<Vec<_>>());
+        let held = rubbish(dir.path(), 1 + WAITING_MAX + 10);
+        assert_eq!(held.turn(), Duration::ZERO);
+        held.catch_up().expect("frees");
+        assert_eq!((held.merged().expect("lists"), held.reading().damaged), (vec![], WAITING_MAX as u64));
+    }
+
+    /// Found by `tools/nemesis singles`, seeds 1 and 2: damaged tables went without a word.
+    #[tokio::test]
+    async fn i4_damage_that_a_merge_passes_over_in_its_cache_is_reported_and_costs_no_row() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+        let value = Bytes::from(vec![7; 10_000]);
+        let table = async |keys: &[&'static str]| {
+            let ops = keys.iter().map(|key| Op::Put((*key).into(), value.clone())).collect();
+            store.write(Batch { ops }).await.expect("writes");
+            store.flush().await.expect("flushes");
+        };
+        table(&["m"]).await;
+        assert_eq!(store.get(b"m").expect("reads"), Some(value.clone()));
+        let first = store.held.list().expect("lists").0.pop_first().expect("there is a table");
+        let damaged = store.held.path(first, OWN);
+        let file = File::options().write(true).open(&damaged).expect("opens");
+        file.write_all_at(&[6], 5_000).expect("writes");
+        for _ in 0..RocksOptions::default().tables_merged() {
+            table(&["a", "z"]).await;
         }
+        let is_merged = |_| {
+            std::thread::sleep(REST_MAX);
+            !damaged.exists()
+        };
+        assert!((0..1200).any(is_merged), "it is never merged");
+        store.verify(None, u64::MAX).await.expect("what the store lists is sound");
+        assert_eq!(store.held.reading().damaged, 1, "it alone, and before the scrub has ended");
+        assert!(!store.held.path(first, HELD).exists());
+        drop(store);
+        let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+        assert_eq!(store.get(b"m").expect("reads"), Some(value));
     }
 }

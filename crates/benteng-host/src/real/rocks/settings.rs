@@ -1,6 +1,6 @@
 //! How RocksDB is set for a node, and why.
 
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, Env, Options};
+use rocksdb::{BlockBasedOptions, Cache, ChecksumType, DBCompressionType, Env, Options};
 
 use super::pace::MergePace;
 
@@ -54,6 +54,10 @@ pub(super) fn database_options(memory: &RocksOptions, pace: MergePace) -> Result
     table.set_block_size(16 << 10);
     // A seek walks from the last whole key on, in every table: half the default way, for a hundredth more bytes.
     table.set_block_restart_interval(8);
+    // RocksDB's own choices so far; `table` reads no others.
+    table.set_format_version(super::table::FORMAT);
+    table.set_checksum_type(ChecksumType::XXH3);
+    table.set_index_block_restart_interval(1);
     table.set_bloom_filter(FILTER_BITS, false);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::*;
 use crate::real::rocks::{RocksKv, RocksOptions};
-use crate::{Batch, Kv, KvView, Op};
+use crate::{Batch, Kv, Op};
 
 /// A closed store of two tables; the newer one deletes a range of the older, in which values have `deleted` bytes.
 async fn store(deleted: usize) -> tempfile::TempDir {
@@ -98,35 +98,4 @@ async fn a_list_that_a_crash_has_cut_off_is_no_damage() {
         list.set_len(len).expect("cuts");
         manifest::check(dir.path()).unwrap_or_else(|e| panic!("{len} bytes: {e}"));
     }
-}
-
-/// In `tools/nemesis singles` damaged tables went without a word. This is one way: no row is the worse for it.
-#[tokio::test]
-async fn i4_a_merge_that_has_a_damaged_block_in_its_cache_writes_the_right_rows() {
-    let dir = tempfile::tempdir().expect("tests have a temporary directory");
-    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
-    let value = Bytes::from(vec![7; 10_000]);
-    let table = async |keys: &[&'static str]| {
-        let ops = keys.iter().map(|key| Op::Put((*key).into(), value.clone())).collect();
-        store.write(Batch { ops }).await.expect("writes");
-        store.flush().await.expect("flushes");
-    };
-    table(&["m"]).await;
-    assert_eq!(store.get(b"m").expect("reads"), Some(value.clone()));
-    let damaged = files(dir.path(), ".sst").remove(0);
-    flip(&damaged, 8 * 5_000);
-    once(dir.path(), None, u64::MAX).expect_err("a scrub would find it now");
-    for _ in 0..RocksOptions::default().tables_merged() {
-        table(&["a", "z"]).await;
-    }
-    for _ in 0..600 {
-        if damaged.exists() {
-            std::thread::sleep(PAUSE);
-        }
-    }
-    assert!(!damaged.exists(), "it is merged");
-    drop(store);
-    once(dir.path(), None, u64::MAX).expect("nothing is left to find");
-    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
-    assert_eq!(store.get(b"m").expect("reads"), Some(value));
 }
