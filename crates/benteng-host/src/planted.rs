@@ -141,6 +141,8 @@ bugs! {
     ApplyAsserts = "C5",
     /// A precondition is forgotten.
     PreconditionForgotten = "I2",
+    /// The deletion of a bucket hits another one that has taken its name.
+    NamesakeDeleted = "I2",
     // Chunks, placement, removal.
     /// A write is acknowledged with one durable copy.
     OneCopyEnough = "I1",

@@ -169,7 +169,8 @@ fn dispatch(tx: &mut Tx<'_>, envelope: &Envelope, now: Now) -> Step<Answer> {
         Command::CreateBucket { name, id, owner, key, kek } => {
             object::create_bucket(tx, name, *id, owner, key, *kek, now)
         }
-        Command::DeleteBucket { name } => object::delete_bucket(tx, name),
+        Command::DeleteBucket { name, id } => object::delete_bucket(tx, name, Some(*id)),
+        Command::DeleteBucketByName { name } => object::delete_bucket(tx, name, None),
         Command::PutObject(put) => object::put(tx, put, now),
         Command::PutHot(hot) => hot::put(tx, hot, now),
         Command::DeleteObjects { bucket, keys } => object::delete(tx, *bucket, keys, now),

@@ -2,6 +2,7 @@
 
 mod hot; // rows for tables, before they stand in a file
 mod relations; // tables and views
+mod revision; // which commands a release knows
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use crate::row::*;
 
 pub use hot::*;
 pub use relations::*;
+pub use revision::Revision;
 
 /// A command as it stands in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,7 +151,7 @@ pub struct DeleteKey {
     pub if_match: Option<Match>,
 }
 
-/// What can be asked of the state. New commands are added at the end: the position is the encoding.
+/// What can be asked of the state. New commands are added at the end, with a new [`Revision`]: the position is the encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Forms the site; the first command of its history.
@@ -266,8 +268,8 @@ pub enum Command {
         /// The key-encryption key it is wrapped under.
         kek: KekVersion,
     },
-    /// Deletes an empty bucket.
-    DeleteBucket {
+    /// Deletes whichever empty bucket has a name by then. Only for replicas that lack [`Command::DeleteBucket`].
+    DeleteBucketByName {
         /// Name.
         name: String,
     },
@@ -430,6 +432,13 @@ pub enum Command {
     SpareFiles(Box<Spared>),
     /// Stores rows of a table that stand in no file yet (H1).
     PutHot(Box<PutHot>),
+    /// Deletes an empty bucket, and no other that has taken its name (O2).
+    DeleteBucket {
+        /// Name.
+        name: String,
+        /// The bucket that is meant.
+        id: BucketId,
+    },
 }
 
 impl Command {
@@ -468,6 +477,7 @@ impl Command {
             | Command::Repaired { .. }
             | Command::FoundMissing { .. }
             | Command::DeleteBucket { .. }
+            | Command::DeleteBucketByName { .. }
             | Command::DeleteObjects { .. }
             | Command::AbortUpload { .. }
             | Command::Settle { .. }

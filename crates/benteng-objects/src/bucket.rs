@@ -2,14 +2,16 @@
 
 use std::sync::Arc;
 
-use benteng_host::{KvView, compute, random_array};
+use benteng_host::{KvView, compute, probe, random_array};
 use benteng_keys::BucketKey;
 use benteng_meta::ids::*;
 use benteng_meta::query::{After, Listed};
-use benteng_meta::{Answer, BucketRow, Command, DeleteKey, ObjectRow, Rejection, UsageRow, key, query};
+use benteng_meta::{
+    Answer, BucketRow, Command, DeleteKey, ObjectRow, Rejection, Revision, UsageRow, key, query,
+};
 
 use crate::core::Core;
-use crate::{Bucket, Error, ListAfter, ListOptions, Page, Result};
+use crate::{Bucket, Error, ListAfter, ListOptions, Page, Result, revision};
 
 /// Uploads that are aborted per look at the state when a bucket is deleted.
 const ABORT_PAGE: usize = 100;
@@ -108,7 +110,16 @@ pub(crate) async fn delete(core: &Core, bucket: &Bucket) -> Result<()> {
             break;
         }
     }
-    core.group.propose(Command::DeleteBucket { name: bucket.name.clone() }, None).await?;
+    probe("bucket_about_to_be_deleted");
+    let name = bucket.name.clone();
+    let older = revision::lacking(core, Revision::BUCKETS_DELETED_BY_ID).await?;
+    let command = if older.is_empty() {
+        Command::DeleteBucket { name, id: row.id }
+    } else {
+        tracing::warn!(nodes = ?older, "a bucket is deleted by its name alone: these nodes are of an older release, or do not answer");
+        Command::DeleteBucketByName { name }
+    };
+    core.group.propose(command, None).await?;
     Ok(())
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use benteng_consensus::Group;
 use benteng_host::{Buffer, Clock, Mono};
 use benteng_keys::{FRAME_CIPHER, Sealed, frame_crcs_match};
+use benteng_meta::Revision;
 use benteng_meta::codec;
 use benteng_meta::codec::Versioned;
 use benteng_meta::ids::*;
@@ -224,6 +225,13 @@ impl Copies {
         let parts = self.call(node, method::REPORT, &nothing, Vec::new(), deadline).await?;
         let vitals = parts.get(1).and_then(|part| codec::decode(part).ok());
         Ok((answer(node, &parts)?, vitals))
+    }
+
+    /// Which commands another node knows.
+    pub(crate) async fn revision(&self, node: NodeId, deadline: Duration) -> Result<Revision, CopyError> {
+        let nothing = wire::Stat { ids: Vec::new() };
+        let parts = self.call(node, method::REPORT, &nothing, Vec::new(), deadline).await?;
+        parts.get(2..=2).map_or(Ok(Revision::FIRST), |third| answer(node, third))
     }
 
     /// Who belongs to the site, as far as another node knows.

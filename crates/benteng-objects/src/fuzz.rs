@@ -2,6 +2,7 @@
 //! of each message and file. Compiled with debug assertions only: no release holds any of it. A panic is a find.
 
 use benteng_host::golden::Sample;
+use benteng_meta::Revision;
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::fuzz::versioned;
 use benteng_meta::ids::*;
@@ -14,7 +15,7 @@ use crate::{AskedRange, peers, range};
 type Read = fn(&[u8]);
 
 /// Messages of other nodes, and what this one keeps in its own form, in the order of [`message`]'s first byte.
-const READERS: [(&str, Read); 16] = [
+const READERS: [(&str, Read); 17] = [
     ("put", versioned::<Put>),
     ("put_answer", versioned::<PutAnswer>),
     ("read", versioned::<crate::wire::Read>),
@@ -31,6 +32,7 @@ const READERS: [(&str, Read); 16] = [
     ("scrub_pass", versioned::<Pass>),
     ("peers", peers::check),
     ("members", versioned::<Members>),
+    ("revision", versioned::<Revision>),
 ];
 
 /// A message of another store, or a file of this one: the first byte says which.
@@ -127,6 +129,7 @@ pub fn messages() -> Vec<Sample> {
     out.push(("peers".to_owned(), peers::sample()));
     let rpc = [(NodeId(2), "10.0.0.2:7400".to_owned()), (NodeId(300), "b.example:7400".to_owned())];
     add(&mut out, "members", &Members { as_of: StateSeq(130), rpc: rpc.into() });
+    add(&mut out, "revision", &Revision::BUCKETS_DELETED_BY_ID);
     out
 }
 
@@ -153,6 +156,7 @@ fn again(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
         "scrub_pass" => plain::<Pass>(bytes),
         "peers" => peers::again(bytes),
         "members" => plain::<Members>(bytes),
+        "revision" => plain::<Revision>(bytes),
         other => Err(format!("nobody reads {other}")),
     }
 }

@@ -56,6 +56,7 @@ mod read; // frames from the nearest good copy
 mod recover; // one node goes on alone
 mod removal; // the dead
 mod repair; // the queue of missing copies
+mod revision; // which commands all members know
 mod room; // disks under their reserve
 mod router; // requests of other nodes, by method
 mod rows; // every chunk that live rows name

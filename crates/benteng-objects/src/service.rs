@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 
 use benteng_host::Fut;
 use benteng_keys::{CHUNK_CIPHER_MAX, FRAME_CIPHER};
-use benteng_meta::codec;
 use benteng_meta::codec::Versioned;
 use benteng_meta::ids::NodeId;
+use benteng_meta::{Revision, codec};
 use benteng_rpc::{Inbound, Lane, Outbound, Refusal, Reply, Request, Service};
 use bytes::Bytes;
 use tokio::sync::Semaphore;
@@ -141,7 +141,11 @@ async fn answer(core: &Core, from: NodeId, request: Request) -> Result<Vec<Bytes
                 introduce::members(core).map_err(|e| Refusal::new(refused::FAILED, e.to_string()))?;
             Ok(vec![codec::encode(&members)])
         }
-        method::REPORT => Ok(vec![codec::encode(&core.report()), codec::encode(&core.vitals())]),
+        method::REPORT => Ok(vec![
+            codec::encode(&core.report()),
+            codec::encode(&core.vitals()),
+            codec::encode(&Revision::KNOWN),
+        ]),
         other => Err(bad(format!("there is no method {other}"))),
     }
 }

@@ -22,7 +22,7 @@ pub(crate) mod method {
     pub(crate) const STAT: u16 = 103;
     /// [`super::Forget`] -> nothing.
     pub(crate) const FORGET: u16 = 104;
-    /// Nothing -> [`super::Report`], [`super::Vitals`].
+    /// Nothing -> [`super::Report`], [`super::Vitals`], [`benteng_meta::Revision`].
     pub(crate) const REPORT: u16 = 105;
     /// Nothing -> [`super::ScrubBegun`].
     pub(crate) const SCRUB: u16 = 106;

@@ -36,8 +36,11 @@ pub(super) fn create_bucket(
     Ok(Answer::Committed(now.at))
 }
 
-pub(super) fn delete_bucket(tx: &mut Tx<'_>, name: &str) -> Step<Answer> {
+pub(super) fn delete_bucket(tx: &mut Tx<'_>, name: &str, meant: Option<BucketId>) -> Step<Answer> {
     let row: BucketRow = tx.get(&key::bucket(name))?.ok_or(Rejection::NoSuchBucket)?;
+    if meant.is_some_and(|id| id != row.id) && !planted(Bug::NamesakeDeleted) {
+        return Err(Rejection::NoSuchBucket.into());
+    }
     let usage: UsageRow = tx.get(&key::usage(row.id))?.unwrap_or_default();
     // Locations of dropped tables go by themselves once they are empty.
     if usage.objects > 0 || usage.uploads > 0 || tx.has(&key::locations(row.id))? {

@@ -301,7 +301,8 @@ fn name(command: &Command) -> &'static str {
         Command::Repaired { .. } => "repaired",
         Command::FoundMissing { .. } => "found_missing",
         Command::CreateBucket { .. } => "create_bucket",
-        Command::DeleteBucket { .. } => "delete_bucket",
+        Command::DeleteBucketByName { .. } => "delete_bucket",
+        Command::DeleteBucket { .. } => "delete_bucket_by_id",
         Command::PutObject(put) => match put.body {
             NewBody::Inline(_) => "put_object_inline",
             NewBody::Chunks(_) => "put_object_chunks",
@@ -341,7 +342,7 @@ fn name(command: &Command) -> &'static str {
 }
 
 /// How many samples of commands there are: one a variant, two of PUT and of commits.
-pub const COMMANDS: usize = 45;
+pub const COMMANDS: usize = 46;
 
 /// One of each command.
 pub fn commands() -> Vec<Command> {
@@ -374,7 +375,7 @@ pub fn commands() -> Vec<Command> {
             key: bytes("bucket key"),
             kek: KekVersion(1),
         },
-        Command::DeleteBucket { name },
+        Command::DeleteBucketByName { name: name.clone() },
         Command::PutObject(Box::new(put(NewBody::Inline(bytes("sealed"))))),
         Command::PutObject(Box::new(put(NewBody::Chunks(new_part())))),
         Command::DeleteObjects {
@@ -416,6 +417,7 @@ pub fn commands() -> Vec<Command> {
     ]
     .into_iter()
     .chain(lake::commands())
+    .chain([Command::DeleteBucket { name, id: BUCKET }])
     .collect()
 }
 

@@ -1,6 +1,9 @@
 //! Rules C: commands that come twice, late, past their deadline, or from a client that writes what it likes;
 //! and site time among clocks that are wrong.
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
 use std::time::Duration;
 
 use benteng_host::planted::Bug;
@@ -40,6 +43,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("c4_after_a_quiet_hour", &[], after_a_quiet_hour),
     Scenario::new("c4_two_power_cuts_and_an_hour", &[Bug::TimeBehindLog], two_power_cuts_and_an_hour),
     Scenario::new("c5_a_key_that_no_client_may_write", &[Bug::ApplyAsserts], a_key_that_no_client_may_write),
+    Scenario::new("i2_a_late_deletion_spares_a_namesake", &[Bug::NamesakeDeleted], a_late_deletion),
 ];
 
 /// The wire's form of forwarded commands: `docs/formats-consensus.md`.
@@ -188,6 +192,36 @@ fn a_late_original_is_refused(stage: &mut Stage) -> Played {
         Err(Rejection::Refused) => stage.converges(),
         other => broken!("C3: settled as never applied, and then it was: {other:?}"),
     }
+}
+
+/// A gateway stands still between its look at a bucket and its command. Meanwhile the bucket goes, and somebody else
+/// takes its name.
+fn a_late_deletion(stage: &mut Stage) -> Played {
+    const NAME: &str = "senama";
+    let text = |e: benteng_objects::Error| e.to_string();
+    let (slow, quick) = (stage.node(1)?.objects().clone(), stage.node(2)?.objects().clone());
+    let probes = stage.probes.clone();
+    let story = stage.run(async move {
+        let old = quick.create_bucket(NAME, "dinkes").await.map_err(text)?;
+        let mut late = pin!(slow.delete_bucket(&old));
+        let has_looked = || probes.counts().contains_key("bucket_about_to_be_deleted");
+        let looks = poll_fn(|context| match late.as_mut().poll(context) {
+            Poll::Ready(done) => Poll::Ready(Err(format!("the deletion was not held up: {done:?}"))),
+            Poll::Pending if has_looked() => Poll::Ready(Ok(())),
+            Poll::Pending => Poll::Pending,
+        });
+        looks.await?;
+        quick.delete_bucket(&old).await.map_err(text)?;
+        let new = quick.create_bucket(NAME, "dishub").await.map_err(text)?;
+        let answer = late.await;
+        let found = quick.current_bucket(NAME).await;
+        let is_refused = matches!(answer, Err(benteng_objects::Error::Rejected(Rejection::NoSuchBucket)));
+        if !is_refused || !found.as_ref().is_ok_and(|found| *found == new) {
+            broken!("I2: a late deletion was answered {answer:?}, and the new bucket is {found:?}");
+        }
+        Ok(())
+    })?;
+    story.and_then(|()| stage.converges())
 }
 
 /// The proposal reaches the leader and is applied; its answer never comes back.

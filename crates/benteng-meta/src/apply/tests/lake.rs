@@ -271,7 +271,7 @@ fn a_dropped_tables_location_opens_when_its_files_are_gone_or_is_taken_over() {
     assert!(state.run(Command::SweepFiles { bucket: BUCKET, gone: keys, spared: vec![] }).is_ok());
     assert_eq!(state.run(open()), Ok(Answer::Done));
     assert_eq!((state.rows(key::Table::Location), state.rows(key::Table::Locations)), (0, 0));
-    assert_eq!(state.run(Command::DeleteBucket { name: "arsip".into() }), Ok(Answer::Done));
+    assert_eq!(state.run(Command::DeleteBucket { name: "arsip".into(), id: BUCKET }), Ok(Answer::Done));
 }
 
 #[test]

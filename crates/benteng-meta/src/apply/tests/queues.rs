@@ -26,8 +26,12 @@ fn answers_go_in_their_order_and_their_queue_moves_on() {
     let mut many = |state: &mut State, at: i64| {
         for _ in 0..200 {
             id += 1;
-            let _ =
-                state.run_as(id, at, i64::MAX, Command::DeleteBucket { name: "nobody-has-it".to_owned() });
+            let _ = state.run_as(
+                id,
+                at,
+                i64::MAX,
+                Command::DeleteBucketByName { name: "nobody-has-it".to_owned() },
+            );
         }
     };
     let begun = query::clock(&state).expect("readable").now.0;

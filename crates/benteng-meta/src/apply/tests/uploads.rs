@@ -44,7 +44,10 @@ fn an_aborted_upload_leaves_nothing_but_its_dead() {
     let mut state = State::site();
     assert!(state.run(upload(50)).is_ok());
     assert!(state.run(put_part(50, 1, 11, 10)).is_ok());
-    assert_eq!(state.run(Command::DeleteBucket { name: "arsip".into() }), Err(Rejection::BucketNotEmpty));
+    assert_eq!(
+        state.run(Command::DeleteBucket { name: "arsip".into(), id: BUCKET }),
+        Err(Rejection::BucketNotEmpty)
+    );
     let abort =
         Command::AbortUpload { bucket: BUCKET, key: "besar".into(), upload: BlobId(Uuid::from_u128(50)) };
     assert_eq!(state.run(abort.clone()), Ok(Answer::Done));
