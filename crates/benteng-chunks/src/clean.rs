@@ -190,6 +190,11 @@ impl Store {
         if live.place.segment != from {
             return Ok(None);
         }
+        // Its checksums may be good, and a copy would end its quarantine.
+        if self.index.is_quarantined(id) {
+            cleaned.corrupt.push(id);
+            return Ok(None);
+        }
         let frames = live.header.frames();
         match self.read(id, 0..frames).await {
             Ok(bytes) => {

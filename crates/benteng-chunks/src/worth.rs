@@ -1,6 +1,6 @@
 //! Which segment to clean: the sealed one with the most dead bytes, if they are a quarter of it and nothing has died in
 //! it for a while, or three quarters have been dead for as long; any at all when the device is under its reserve. A damaged
-//! one before all others.
+//! one before all others, also if a corrupt chunk will keep it: its sound ones must not wait there for a repair that may never come.
 //!
 //! What is written together often dies together: copying the living out of a segment that is dying is work for nothing
 //! (M. Rosenblum and J. K. Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992, §3.5).
@@ -47,11 +47,11 @@ impl Store {
     /// The segment to clean, and the bytes in it that must be copied.
     pub(crate) fn worth_cleaning(&self, free: u64) -> Result<Option<(SegmentInfo, u64)>, Error> {
         let (_, _, pressed) = self.reserve.last();
-        // Corrupt chunks cannot be copied: their segments wait for repair.
-        let mut blocked = BTreeSet::new();
+        // Corrupt chunks cannot be copied: their segments are not released before their repair.
+        let mut corrupt = BTreeMap::<SegmentNo, u64>::new();
         for id in self.index.quarantined() {
             if let Some(Entry::Live(live)) = self.index.get(id)? {
-                blocked.insert(live.place.segment);
+                *corrupt.entry(live.place.segment).or_default() += 1;
             }
         }
         let segments = self.journal.segments();
@@ -60,12 +60,17 @@ impl Store {
         let damaged = self.damaged_segments();
         let rated = |segment: SegmentInfo, tombstones: u64| {
             // Not before all of its records are indexed: an unindexed chunk would look dead.
-            if !segment.sealed || segment.number >= reaches || blocked.contains(&segment.number) {
+            if !segment.sealed || segment.number >= reaches {
                 return None;
             }
             let live = self.index.uses(|uses| uses.bytes(segment.number)) + tombstones;
             let (used, dead) =
                 (segment.end - segment.first, (segment.end - segment.first).saturating_sub(live));
+            if let Some(corrupt) = corrupt.get(&segment.number) {
+                let has_sound = self.index.uses(|uses| uses.chunks_in(segment.number)) > *corrupt;
+                // This gives no room back.
+                return (has_sound && !pressed && live < free).then_some((segment, live, (true, dead)));
+            }
             let worth = pressed
                 || (settled.contains(&segment.number) && dead * 100 >= used * self.options.clean_percent);
             // A damaged one goes first, whatever lives in it: a start that replays it would lose some of that.

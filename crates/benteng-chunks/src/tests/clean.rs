@@ -194,6 +194,28 @@ fn a_corrupt_chunk_keeps_its_segment_until_it_is_repaired() {
     });
 }
 
+/// Found by `tools/nemesis singles`: all stayed on the failing stretch, for good where a site has no other copy.
+#[test]
+fn i4_sound_chunks_leave_a_segment_that_a_chunk_beyond_repair_keeps() {
+    let bench = Bench::new(15);
+    bench.boot(async |store| {
+        fill(&store, 0..60).await;
+        let (path, at) = bench.find(&chunk(5, LEN))[0].clone();
+        bench.world.tamper(&path, |bytes| bytes[at] ^= 1);
+        assert!(matches!(store.read(id(5), 0..1).await, Err(Error::Corrupt { .. })));
+        store.doubt(id(6)).await.expect("it is there");
+        let cleaned = store.clean().await.expect("cleans");
+        assert_eq!((cleaned.corrupt, cleaned.released_bytes), (vec![id(5), id(6)], 0));
+        assert_eq!(store.clean().await.expect("cleans").segment, None, "once");
+        assert_eq!(store.quarantined(), [id(5), id(6)], "no copy makes them good");
+        store.read(id(5), 1..2).await.expect("its sound frames stay");
+        bench.world.tamper(&path, |bytes| bytes.fill(0xff));
+        for n in (0..5).chain(7..60) {
+            assert_reads(&store, n, LEN).await;
+        }
+    });
+}
+
 #[test]
 fn a_chunk_behind_a_damaged_record_header_is_still_copied_out() {
     let bench = Bench::new(16);
