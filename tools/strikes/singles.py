@@ -3,9 +3,12 @@ something is damaged, the file that holds it leaves the device, and all objects 
 
 It lies in a byte that was written for something, padding and removed chunks included; `flips` strikes free room too.
 A running node gets no help but a scrub and, if it ends, a start. One that was down may ask for its operator.
+
+A chunk of which no good copy is left on any disk cannot be repaired, and may not go before its time (O5): new nodes get
+no chunks of deleted objects. Such a bit must be reported, too, and is counted apart; then its node is replaced.
 """
 
-import collections, os, re, shutil, signal, struct, time
+import collections, contextlib, os, re, shutil, signal, struct, time
 
 from .flips import REMEDIES, Things
 from .site import Site
@@ -35,6 +38,7 @@ def run(binary, folder, options, draw):
     try:
         things, breaches = Things(site, draw, OBJECTS), []
         struck, helped = collections.Counter(), collections.Counter()
+        copied = last = 0
         while struck.total() < count:
             place = draw.choices(list(PLACES), [share for _, share in PLACES.values()])[0]
             node, down, began = draw.choice(site.nodes), draw.random() < WHILE_DOWN, time.monotonic()
@@ -48,14 +52,21 @@ def run(binary, folder, options, draw):
             wrong = bit.follow(helped if down else None)
             site.wait(f"the site is whole after {bit}", HEAL_MAX, site.whole)
             wrong += things.verdict()
+            if bit.is_last:
+                # Or its node would tell of it again, for a later bit.
+                site.signal(signal.SIGTERM, node)
+                shutil.rmtree(site.dir / f"node-{node}")
+                site.restart(node)
+                site.wait(f"the site is whole without {bit}", HEAL_MAX, site.whole)
+            copied, last = copied + bit.had_copy, last + bit.is_last
             struck[place] += 1
             breaches += wrong
             print(f"{struck.total()} of {count}: {bit}{', down' if down else ''}; "
-                  f"{time.monotonic() - began:.0f} s; {wrong or 'found and gone'}", flush=True)
+                  f"{time.monotonic() - began:.0f} s; {wrong or ('found, no good copy' if bit.is_last else 'found and gone')}", flush=True)
             things.renew()
         places = ", ".join(f"{place} {struck[place]}" for place in PLACES)
-        return (f"{count} bits ({places}); by hand: {helped['kv']} states removed, {helped['all']} nodes replaced; "
-                f"{things.reads} reads"), breaches
+        return (f"{count} bits ({places}); in chunks {copied} had a good copy, {last} stayed for want of one; by hand: "
+                f"{helped['kv']} states removed, {helped['all']} nodes replaced; {things.reads} reads"), breaches
     finally:
         site.stop()
 
@@ -76,12 +87,25 @@ def stretches(file, bodies):
         at = end
 
 
+def is_kept(site, body):
+    """Whether a record of any node's chunks has this body: copies are verbatim."""
+    for path in site.dir.glob("node-*/chunks/*.seg"):
+        with contextlib.suppress(FileNotFoundError), open(path, "rb", buffering=0) as file:
+            alike = (one for one in stretches(file, True) if len(one) == len(body))
+            if any(os.pread(file.fileno(), len(one), one.start) == body for one in alike
+                   if os.pread(file.fileno(), 16, one.start) == body[:16]):
+                return True
+    return False
+
+
 class Bit:
     """A flipped bit. Its file is held open: a name may become another file's."""
 
     def __init__(self, site, node, file, at):
         self.site, self.node, self.file, self.at = site, node, file, at
         self.logged = os.path.getsize(site.log.name)
+        # Of a bit in a chunk: that chunk as it was; whether another copy was good then; whether it stays for want of one.
+        self.chunk, self.had_copy, self.is_last = None, False, False
 
     def __str__(self):
         return f"byte {self.at} of {os.path.relpath(self.file.name, self.site.dir)}"
@@ -102,10 +126,14 @@ class Bit:
         if not any(written):
             # A table that is just being begun.
             return file.close()
-        bit = cls(site, node, file, draw.choice(draw.choices(written, map(len, written))[0]))
+        stretch = draw.choices(written, map(len, written))[0]
+        bit = cls(site, node, file, draw.choice(stretch))
+        if place == "chunks":
+            bit.chunk = os.pread(file.fileno(), len(stretch), stretch.start)
         bit.wrong = bytes([bit.byte()[0] ^ 1 << draw.randrange(8)])
         os.pwrite(file.fileno(), bit.wrong, bit.at)
         os.fsync(file.fileno())
+        bit.had_copy = bit.chunk is not None and is_kept(site, bit.chunk)
         return bit
 
     def byte(self):
@@ -113,6 +141,10 @@ class Bit:
 
     def is_there(self):
         return os.fstat(self.file.fileno()).st_nlink > 0 and self.byte() == self.wrong
+
+    def is_beyond_repair(self):
+        return (self.chunk is not None and not self.had_copy and self.is_there()
+                and b"chunk is corrupt and quarantined" in self.said() and not is_kept(self.site, self.chunk))
 
     def said(self, since=None):
         with open(self.site.log.name, "rb") as log:
@@ -151,11 +183,13 @@ class Bit:
             while scrub.poll() is None and self.runs() and time.monotonic() < until:
                 time.sleep(0.05)
             scrub.kill()
-            if scrub.wait() == 0 and not DAMAGE.search(self.said()):
+            has_ended = scrub.wait() == 0
+            self.is_last = has_ended and self.is_beyond_repair()
+            if self.is_last or (has_ended and not DAMAGE.search(self.said())):
                 break
         if not DAMAGE.search(self.said()):
             breaches.append(f"{self} was not detected, and is {'still there' if self.is_there() else 'gone'}")
-        elif self.is_there():
+        elif self.is_there() and not self.is_last:
             breaches.append(f"{self} was detected, and is still there after {HEAL_MAX:.0f} s")
         self.file.close()
         return breaches
