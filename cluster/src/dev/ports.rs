@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -77,13 +79,27 @@ fn is_free(port: u16) -> bool {
         && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
 }
 
+/// Keeps other development sites from choosing ports whose node does not listen yet, or is down. Each claim is an
+/// abstract socket (unix(7)), and ends with this or with the process.
+#[derive(Debug, Default)]
+pub(super) struct Claims(Vec<UnixDatagram>);
+
+impl Claims {
+    /// Whether `port` is free, and this site's from now on.
+    fn take(&mut self, port: u16) -> bool {
+        let name = SocketAddr::from_abstract_name(format!("benteng-dev-port-{port}"));
+        let claim = name.and_then(|name| UnixDatagram::bind_addr(&name)).ok().filter(|_| is_free(port));
+        claim.map(|claim| self.0.push(claim)).is_some()
+    }
+}
+
 /// A free port that is not in `taken`.
-fn free_port(taken: &mut BTreeSet<u16>) -> Result<u16> {
+fn free_port(taken: &mut BTreeSet<u16>, claims: &mut Claims) -> Result<u16> {
     let random = SystemEntropy::new();
     for _ in 0..1000 {
         // Higher ones go to connections: one could take a node's while it is down.
         let port = u16::try_from(10_000 + random_u64(&random) % 22_000)?;
-        if !taken.contains(&port) && is_free(port) {
+        if !taken.contains(&port) && claims.take(port) {
             taken.insert(port);
             return Ok(port);
         }
@@ -94,11 +110,12 @@ fn free_port(taken: &mut BTreeSet<u16>) -> Result<u16> {
 /// Ports of all nodes, 1 to `nodes`, recorded in `file`.
 ///
 /// Errors: a port of the table that is in use, named with what to do.
-pub(super) fn allocate(file: &Path, nodes: u8, base: u16) -> Result<Vec<Ports>> {
-    let ports = if base == 0 { any_free(file, nodes)? } else { by_table(nodes, base)? };
+pub(super) fn allocate(file: &Path, nodes: u8, base: u16) -> Result<(Vec<Ports>, Claims)> {
+    let mut claims = Claims::default();
+    let ports = if base == 0 { any_free(file, nodes, &mut claims)? } else { by_table(nodes, base)? };
     let text = serde_json::to_string_pretty(&ports)?;
     write_atomic(file, text.as_bytes(), Readers::Owner)?;
-    Ok(ports)
+    Ok((ports, claims))
 }
 
 fn by_table(nodes: u8, base: u16) -> Result<Vec<Ports>> {
@@ -116,7 +133,7 @@ fn by_table(nodes: u8, base: u16) -> Result<Vec<Ports>> {
     Ok(out)
 }
 
-fn any_free(file: &Path, nodes: u8) -> Result<Vec<Ports>> {
+fn any_free(file: &Path, nodes: u8, claims: &mut Claims) -> Result<Vec<Ports>> {
     // An unreadable record only means new ports.
     let recorded: Vec<Ports> = std::fs::read_to_string(file)
         .ok()
@@ -127,7 +144,9 @@ fn any_free(file: &Path, nodes: u8) -> Result<Vec<Ports>> {
     let wanted = recorded.into_iter().chain(std::iter::repeat(Ports::default())).take(usize::from(nodes));
     wanted
         .map(|ports| {
-            ports.each(|port| if port != 0 && is_free(port) { Ok(port) } else { free_port(&mut taken) })
+            ports.each(
+                |port| if port != 0 && claims.take(port) { Ok(port) } else { free_port(&mut taken, claims) },
+            )
         })
         .collect()
 }
@@ -149,12 +168,12 @@ mod tests {
     fn free_ports_are_distinct_and_kept_where_free() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let file = dir.path().join("ports.json");
-        let first = allocate(&file, 3, 0).expect("free ports");
+        let first = allocate(&file, 3, 0).expect("free ports").0;
         let distinct: BTreeSet<u16> = first.iter().flat_map(|ports| ports.all()).collect();
         assert_eq!(distinct.len(), 30);
 
         let occupant = TcpListener::bind((Ipv4Addr::LOCALHOST, first[1].sql)).expect("it was free");
-        let second = allocate(&file, 3, 0).expect("free ports");
+        let second = allocate(&file, 3, 0).expect("free ports").0;
         assert_ne!(second[1].sql, first[1].sql, "a taken port is replaced");
         assert_eq!(
             (second[0], second[1].s3, second[2]),
@@ -163,10 +182,21 @@ mod tests {
         );
         drop(occupant);
         assert_eq!(
-            allocate(&file, 4, 0).expect("free ports")[..3],
+            allocate(&file, 4, 0).expect("free ports").0[..3],
             second[..],
             "growing keeps what was there"
         );
+    }
+
+    /// Found when four sites started at once.
+    #[test]
+    fn two_sites_get_no_port_in_common_though_nobody_listens_yet() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let file = dir.path().join("ports.json");
+        let (one, _claims) = allocate(&file, 1, 0).expect("free ports");
+        // It would like the same ones.
+        let (other, _) = allocate(&file, 1, 0).expect("free ports");
+        assert!(one[0].all().iter().all(|port| !other[0].all().contains(port)), "{one:?} {other:?}");
     }
 
     #[test]

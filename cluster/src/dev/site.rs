@@ -14,7 +14,7 @@ use toml::{Table, Value};
 use super::child::Child;
 use super::control;
 use super::endpoints::{self, Endpoint};
-use super::ports::{self, Ports};
+use super::ports::{self, Claims, Ports};
 use crate::admin::Privileged;
 use crate::client::{Client, Login};
 use crate::config;
@@ -46,6 +46,7 @@ pub(super) struct Site {
     root: RootKey,
     host: Host,
     slots: Vec<Slot>,
+    _claims: Claims,
 }
 
 impl Site {
@@ -75,9 +76,9 @@ impl Site {
             unseal::write_key_file(&key_file, &root)?;
             root
         };
-        let ports = ports::allocate(&dir.join("ports.json"), nodes, base_port)?;
+        let (ports, claims) = ports::allocate(&dir.join("ports.json"), nodes, base_port)?;
         let slots = ports.into_iter().map(|ports| Slot { ports, child: None, pid: 0, id: None }).collect();
-        let site = Site { dir: dir.to_owned(), root, host, slots };
+        let site = Site { dir: dir.to_owned(), root, host, slots, _claims: claims };
         for index in site.indices() {
             create_private_dir(&node_dir(&site.dir, index))?;
             site.write_config(index)?;
