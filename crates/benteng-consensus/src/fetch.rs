@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
+use benteng_host::{Clock, sleep};
 use benteng_meta::codec;
 use benteng_meta::ids::{GroupId, NodeId};
 use benteng_rpc::{Lane, Request, Rpc};
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 
 use crate::methods;
-use crate::snapshot::Sessions;
+use crate::snapshot::{AGAIN, PATIENCE, Sessions, is_cut_off};
 use crate::state::{Standing, State};
 use crate::types::SnapshotMeta;
 use crate::wire::{WirePage, WirePull, WireSnapshotMeta};
@@ -51,13 +52,15 @@ pub(crate) struct Fetcher<'a> {
     epoch: u64,
     /// This node's own state, if it may give rows too.
     pub(crate) own: Option<(&'a Sessions, &'a State)>,
+    /// With a clock it waits for a holder that it has lost the way to, for [`PATIENCE`].
+    pub(crate) patient: Option<&'a dyn Clock>,
     /// Pages that were written so far.
     pub(crate) pages: u32,
 }
 
 impl<'a> Fetcher<'a> {
     pub(crate) fn new(rpc: &'a Rpc, group: GroupId, epoch: u64) -> Fetcher<'a> {
-        Fetcher { rpc, group, epoch, own: None, pages: 0 }
+        Fetcher { rpc, group, epoch, own: None, patient: None, pages: 0 }
     }
 
     /// What `nodes` have, all asked at once, if it reaches the log index `purged`. That of the most holders comes first,
@@ -137,7 +140,15 @@ impl<'a> Fetcher<'a> {
         }
         let (method, parts) = (methods::PULL_SNAPSHOT, vec![codec::encode(pull)]);
         let request = Request { method, group: self.group, epoch: self.epoch, parts };
-        let reply = self.rpc.call(from, Lane::Chunks, request, within).await.map_err(|e| e.to_string())?;
+        let patience = self.patient.map(|clock| (clock, clock.now() + PATIENCE));
+        let reply = loop {
+            match (self.rpc.call(from, Lane::Chunks, request.clone(), within).await, patience) {
+                (Err(e), Some((clock, until))) if is_cut_off(&e) && clock.now() < until => {
+                    sleep(clock, AGAIN).await;
+                }
+                (reply, _) => break reply.map_err(|e| e.to_string())?,
+            }
+        };
         let body = reply.parts.first().map(|part| &part[..]).unwrap_or_default();
         codec::decode(body).map_err(|e| e.to_string())
     }

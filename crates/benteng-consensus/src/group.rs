@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 use crate::agreed::Agreed;
 use crate::clock::SiteClock;
 use crate::fetch::Fetcher;
+use crate::install::{self, Offered};
 use crate::log::LogStore;
 use crate::machine::Machine;
 use crate::network::Network;
@@ -167,7 +168,7 @@ pub(crate) struct Inner {
     /// Which of the other voters is asked for its vote.
     pub(crate) voucher: AtomicUsize,
     pub(crate) members: tokio::sync::Mutex<()>,
-    pub(crate) installing: tokio::sync::Mutex<()>,
+    pub(crate) offers: mpsc::Sender<Offered>,
     pub(crate) log_keep: u64,
     /// A majority of the disks is under its reserve: the leader takes what needs no room (O6).
     pub(crate) full: AtomicBool,
@@ -245,6 +246,7 @@ impl Group {
         let (rounds, submitted) = mpsc::channel(propose::QUEUE);
         let (readers, reading) = mpsc::channel(read::QUEUE);
         let (askers, asking) = mpsc::channel(read::QUEUE);
+        let (offers, offered) = mpsc::channel(install::QUEUE);
         let inner = Arc::new(Inner {
             clock: machine.clock(),
             agreed: Agreed::default(),
@@ -267,7 +269,7 @@ impl Group {
             current: Mutex::default(),
             voucher: AtomicUsize::new(0),
             members: tokio::sync::Mutex::default(),
-            installing: tokio::sync::Mutex::default(),
+            offers,
             log_keep,
             full: AtomicBool::new(false),
             tasks: Mutex::default(),
@@ -279,6 +281,7 @@ impl Group {
             host.tasks.spawn("raft rounds", Box::pin(rounds::run(weak.clone(), submitted))),
             host.tasks.spawn("raft reader", Box::pin(read::run(weak.clone(), reading))),
             host.tasks.spawn("raft leadership", Box::pin(read::run_leader(weak.clone(), asking))),
+            host.tasks.spawn("raft snapshots", Box::pin(install::run(weak.clone(), offered))),
             host.tasks.spawn("raft upkeep", Box::pin(upkeep::run(weak.clone()))),
             host.tasks.spawn("state mender", Box::pin(mend::run(weak.clone(), options))),
             host.tasks.spawn("site clock", Box::pin(upkeep::keep_time(weak))),

@@ -259,11 +259,14 @@ impl RaftStateMachine<Types> for Machine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<SnapshotOf<Types, SnapshotData>>, io::Error> {
-        // The state itself is durable; a snapshot of it is made whenever one is asked for (S4).
+        // Made whenever one is asked for, and without a flush: Raft asks five times a second while a member is down, and
+        // applies nothing meanwhile. It purges by this one only at its start, when all of the state is on the disk (S4).
         if self.state.standing().last.is_none() {
             return Ok(None);
         }
-        self.state.flush().await.map_err(io::Error::other)?;
+        if planted(Bug::FlushForEachOffer) {
+            self.state.flush().await.map_err(io::Error::other)?;
+        }
         self.own_snapshot().map(Some)
     }
 }

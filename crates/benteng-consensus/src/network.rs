@@ -4,12 +4,13 @@
 use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Host, Task};
+use benteng_host::{Host, Task, sleep, timeout};
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::{GroupId, NodeId};
-use benteng_rpc::{Inbound, Lane, Request, Rpc};
+use benteng_rpc::{Inbound, Lane, Reply, Request, Rpc};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
@@ -24,12 +25,15 @@ use openraft::type_config::alias::SnapshotOf;
 use crate::machine::SnapshotData;
 use crate::methods;
 use crate::notices::{Awaited, Thinned};
-use crate::snapshot::Sessions;
+use crate::snapshot::{AGAIN, Sessions, is_cut_off};
 use crate::types::{Address, Types, Vote};
 use crate::wire::*;
 
-/// How long a receiver may take to pull and install a snapshot.
+/// How long a receiver may take to pull and install a snapshot before it is asked again, if it still pulls.
 const INSTALL_DEADLINE: Duration = Duration::from_secs(3600);
+/// A stream ends that has owed an answer for so long, or up to twice that. Raft purges no entry that a stream has still to
+/// deliver: a follower whose disk hangs would fill the leader's (I7).
+const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Makes a client for each member.
 #[derive(Clone)]
@@ -68,6 +72,12 @@ fn malformed(why: String) -> RPCError<Types> {
     RPCError::Network(NetworkError::new(&std::io::Error::new(std::io::ErrorKind::InvalidData, why)))
 }
 
+fn answer_in<T: Versioned>(reply: Result<Reply, benteng_rpc::Error>) -> Result<T, RPCError<Types>> {
+    let reply = reply.map_err(|e| rpc_error(&e))?;
+    let body = reply.parts.first().map(|part| &part[..]).unwrap_or_default();
+    codec::decode(body).map_err(|e| malformed(e.to_string()))
+}
+
 impl Member {
     fn request(&self, method: u16, body: bytes::Bytes) -> Request {
         Request { method, group: self.network.group, epoch: self.network.epoch, parts: vec![body] }
@@ -80,10 +90,21 @@ impl Member {
         deadline: Duration,
     ) -> Result<B, RPCError<Types>> {
         let request = self.request(method, codec::encode(question));
-        let reply = self.network.rpc.call(self.target, Lane::Unary, request, deadline).await;
-        let reply = reply.map_err(|e| rpc_error(&e))?;
-        let body = reply.parts.first().map(|part| &part[..]).unwrap_or_default();
-        codec::decode(body).map_err(|e| malformed(e.to_string()))
+        answer_in(self.network.rpc.call(self.target, Lane::Unary, request, deadline).await)
+    }
+
+    /// Offers a snapshot; the same again if the call is cut off amid the transfer.
+    async fn offer(&self, offer: &WireInstall) -> Result<WireVote, RPCError<Types>> {
+        let Network { host, rpc, sessions, .. } = &self.network;
+        loop {
+            let request = self.request(methods::INSTALL_SNAPSHOT, codec::encode(offer));
+            match rpc.call(self.target, Lane::Unary, request, INSTALL_DEADLINE).await {
+                Err(e) if is_cut_off(&e) && sessions.is_pulled_by(self.target) => {
+                    sleep(&*host.clock, AGAIN).await;
+                }
+                reply => return answer_in(reply),
+            }
+        }
     }
 
     async fn append_one(
@@ -102,6 +123,8 @@ struct Session<'s, S> {
     input: Option<S>,
     first: VecDeque<AppendEntriesRequest<Types>>,
     stream: Option<(Inbound, Task)>,
+    /// Requests of the stream that have no answer yet.
+    owed: Arc<AtomicU64>,
     deadline: Duration,
 }
 
@@ -125,7 +148,27 @@ where
             }
         }
         let (inbound, _) = self.stream.as_mut()?;
-        let answer = match inbound.next().await? {
+        let answer = loop {
+            let owes = self.owed.load(Ordering::Relaxed) > 0;
+            match timeout(&*self.member.network.host.clock, ANSWER_DEADLINE, inbound.next()).await {
+                Ok(answer) => break answer?,
+                Err(_) if owes => {
+                    let (node, method) = (self.member.target, methods::APPEND_STREAM);
+                    tracing::warn!(
+                        node = node.0,
+                        "a follower takes entries and acknowledges none; look at its disk"
+                    );
+                    break Err(benteng_rpc::Error::DeadlinePassed {
+                        node,
+                        method,
+                        deadline: ANSWER_DEADLINE,
+                    });
+                }
+                Err(_) => {}
+            }
+        };
+        self.owed.fetch_sub(1, Ordering::Relaxed);
+        let answer = match answer {
             Ok(bytes) => codec::decode::<WireAppended>(&bytes).map_err(|e| malformed(e.to_string())),
             Err(e) => Err(rpc_error(&e)),
         };
@@ -144,9 +187,12 @@ where
         outbound.send(vec![codec::encode(&WireAppend::from(&first))]).await?;
         let thinned = |input| Thinned::new(input, network.host.clock.clone(), &network.awaited);
         let input = self.input.take().map(thinned);
+        let owed = self.owed.clone();
+        owed.store(1, Ordering::Relaxed);
         let pump = async move {
             if let Some(mut input) = input {
                 while let Some(request) = input.next().await {
+                    owed.fetch_add(1, Ordering::Relaxed);
                     if outbound.send(vec![codec::encode(&WireAppend::from(&request))]).await.is_err() {
                         // The reading side of the stream tells why.
                         return;
@@ -191,7 +237,14 @@ impl RaftNetworkV2<Types> for Member {
     {
         let member: &'s Member = self;
         let deadline = option.soft_ttl();
-        let session = Session { member, input: Some(input), first: VecDeque::new(), stream: None, deadline };
+        let session = Session {
+            member,
+            input: Some(input),
+            first: VecDeque::new(),
+            stream: None,
+            owed: Arc::default(),
+            deadline,
+        };
         let answers = futures::stream::unfold(Some(session), |session| async move {
             let mut session = session?;
             let answer = session.next().await?;
@@ -234,9 +287,9 @@ impl RaftNetworkV2<Types> for Member {
             return Err(StreamingError::Network(NetworkError::new(&e)));
         };
         let meta = WireSnapshotMeta::from(&snapshot.meta);
-        let session = self.network.sessions.open(rows, meta.clone());
+        let session = self.network.sessions.open(self.target, rows, meta.clone());
         let offer = WireInstall { vote: (&vote).into(), meta, session: session.number() };
-        let ask = self.ask::<WireInstall, WireVote>(methods::INSTALL_SNAPSHOT, &offer, INSTALL_DEADLINE);
+        let ask = self.offer(&offer);
         futures::pin_mut!(ask, cancel);
         match futures::future::select(ask, cancel).await {
             futures::future::Either::Left((answer, _)) => {

@@ -11,13 +11,11 @@ use bytes::Bytes;
 use futures::StreamExt;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 
-use crate::fetch::{Fetcher, Offer};
 use crate::group::Inner;
-use crate::machine::SnapshotData;
 use crate::methods::{self, code};
-use crate::types::{SnapshotMeta, Types, Vote};
+use crate::types::Types;
 use crate::wire::*;
-use crate::{propose, read};
+use crate::{install, propose, read};
 
 type Answered = Result<Bytes, Refusal>;
 
@@ -97,7 +95,7 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
             let vote = openraft::async_runtime::WatchReceiver::borrow_watched(&inner.raft.metrics()).vote;
             Ok(codec::encode(&WireVote::from(&vote)))
         }
-        methods::INSTALL_SNAPSHOT => install(inner, from, body(request)?).await,
+        methods::INSTALL_SNAPSHOT => Ok(codec::encode(&install::offered(inner, from, body(request)?).await?)),
         methods::PULL_SNAPSHOT => {
             let page = inner.sessions.pull(&inner.state, &body(request)?).map_err(|e| stopped(&e))?;
             let page = page.ok_or_else(|| Refusal::new(code::NO_SESSION, "the snapshot session is gone"))?;
@@ -166,23 +164,4 @@ async fn replicate(inner: &Inner, inbound: Inbound, outbound: Outbound) {
     }
     // The peer that reset the stream knows that it ended.
     let _ = outbound.finish();
-}
-
-/// Pulls the offered snapshot and hands it to Raft, one at a time.
-async fn install(inner: &Arc<Inner>, from: NodeId, offer: WireInstall) -> Answered {
-    let _turn = inner.installing.lock().await;
-    let meta: SnapshotMeta = offer.meta.clone().try_into().map_err(malformed)?;
-    let held = Offer { meta: offer.meta, holders: vec![(from, offer.session)] };
-    let fetched = Fetcher::new(&inner.rpc, inner.group, inner.epoch).fetch(&held, &inner.state).await;
-    let fresh = fetched.map_err(|why| Refusal::new(code::NO_SESSION, why))?;
-    let vote: Vote = offer.vote.into();
-    // From here on a cancelled call leaves the snapshot to Raft.
-    inner.state.keep_install(fresh);
-    let snapshot = openraft::type_config::alias::SnapshotOf::<Types, SnapshotData> {
-        meta,
-        snapshot: SnapshotData::Received(fresh),
-    };
-    let answer = inner.raft.install_full_snapshot(vote, snapshot).await.map_err(|e| stopped(&e))?;
-    inner.state.release_install(fresh);
-    Ok(codec::encode(&WireVote::from(&answer.vote)))
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use benteng_host::{Host, KvView, Mono, Visit};
+use benteng_meta::ids::NodeId;
 use bytes::Bytes;
 
 use crate::state::{Rows, State};
@@ -16,17 +17,31 @@ const PAGE_BYTES: usize = 512 << 10;
 const IDLE: Duration = Duration::from_secs(600);
 /// Sessions open at once.
 const SESSIONS_MAX: usize = 8;
+/// How long after its last page both ends try to go on with a transfer that was cut off.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+/// Between two tries.
+pub(crate) const AGAIN: Duration = Duration::from_millis(200);
+
+/// Whether the way has failed, not the other end.
+pub(crate) fn is_cut_off(e: &benteng_rpc::Error) -> bool {
+    use benteng_rpc::Error::{Closed, DeadlinePassed, Unreachable};
+    matches!(e, Closed { .. } | DeadlinePassed { .. } | Unreachable { .. })
+}
 
 struct Open {
     rows: Arc<Rows>,
     meta: WireSnapshotMeta,
     used: Mono,
+    /// Whether a page was asked for.
+    begun: bool,
 }
 
 /// The snapshots that this node is handing out.
 pub(crate) struct Sessions {
     host: Host,
     open: Mutex<BTreeMap<u64, Open>>,
+    /// What each member was offered last: the session, and the log index that it covers.
+    offered: Mutex<BTreeMap<NodeId, (u64, u64)>>,
 }
 
 /// Ends its session when dropped.
@@ -49,17 +64,36 @@ impl Drop for Session {
 
 impl Sessions {
     pub(crate) fn new(host: Host) -> Arc<Sessions> {
-        Arc::new(Sessions { host, open: Mutex::default() })
+        Arc::new(Sessions { host, open: Mutex::default(), offered: Mutex::default() })
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Open>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens a session that lives as long as the returned guard.
-    pub(crate) fn open(self: &Arc<Self>, rows: Arc<Rows>, meta: WireSnapshotMeta) -> Session {
+    /// Opens a session for `member`; it lives as long as the returned guard.
+    pub(crate) fn open(self: &Arc<Self>, member: NodeId, rows: Arc<Rows>, meta: WireSnapshotMeta) -> Session {
+        let covered = meta.last.map_or(0, |last| last.index);
         let number = self.insert(rows, meta);
+        self.offers().insert(member, (number, covered));
         Session { sessions: self.clone(), number }
+    }
+
+    fn offers(&self) -> MutexGuard<'_, BTreeMap<NodeId, (u64, u64)>> {
+        self.offered.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The log index of the last snapshot for `member`, also once it is installed.
+    pub(crate) fn offered_to(&self, member: NodeId) -> Option<u64> {
+        self.offers().get(&member).map(|(_, covered)| *covered)
+    }
+
+    /// Whether that one is still offered, and a page of it was pulled within [`PATIENCE`].
+    pub(crate) fn is_pulled_by(&self, member: NodeId) -> bool {
+        let Some((number, _)) = self.offers().get(&member).copied() else { return false };
+        self.lock()
+            .get(&number)
+            .is_some_and(|open| open.begun && self.host.clock.now().since(open.used) < PATIENCE)
     }
 
     /// Ends the sessions that nobody pulls from: who begins one by a pull never says that it is done.
@@ -76,7 +110,7 @@ impl Sessions {
             let oldest = open.iter().min_by_key(|(_, session)| session.used).map(|(number, _)| *number);
             oldest.and_then(|number| open.remove(&number));
         }
-        open.insert(number, Open { rows, meta, used: now });
+        open.insert(number, Open { rows, meta, used: now, begun: false });
         number
     }
 
@@ -98,7 +132,7 @@ impl Sessions {
             let now = self.host.clock.now();
             let mut open = self.lock();
             let Some(session) = open.get_mut(&number) else { return Ok(None) };
-            session.used = now;
+            (session.used, session.begun) = (now, true);
             (session.rows.clone(), session.meta.clone())
         };
         let from = pull.after.as_ref().map_or_else(Vec::new, |after| [after, &[0][..]].concat());

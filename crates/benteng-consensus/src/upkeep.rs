@@ -2,8 +2,10 @@
 //! (S4), and the leader's clock (C4).
 
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{Wall, sleep};
 use benteng_meta::codec;
 use benteng_rpc::{Lane, Request};
@@ -27,6 +29,10 @@ const FLUSH_TURNS: u32 = 5;
 const SEGMENTS_MAX: usize = 16;
 /// What such a purge leaves, for followers that are behind.
 const SEGMENTS_KEPT: usize = 8;
+/// For a member that catches up the leader keeps up to so many times its usual entries (a million, 80 MB of index), in
+/// up to so many segments (8 GiB).
+const HELD_TIMES: u64 = 50;
+const HELD_SEGMENTS: usize = 128;
 /// The leader reads the members' clocks as often as it sends heartbeats.
 const CLOCK_TURN: Duration = Duration::from_millis(250);
 /// A clock that stays wrong is said again after this.
@@ -93,10 +99,12 @@ async fn purge(group: &Inner, asked: &mut u64) -> Result<Option<u64>, String> {
     let metrics = group.raft.metrics().borrow_watched().clone();
     let applied = metrics.last_applied.map_or(0, |id| id.index);
     let purged = metrics.purged.map_or(0, |id| id.index).max(*asked);
-    let too_long = applied.saturating_sub(purged) > group.log_keep + group.log_keep / 2;
+    let held = held(group, &metrics, purged);
+    let by_length = |last: u64| last.saturating_sub(group.log_keep).min(held);
+    let too_long = by_length(applied).saturating_sub(purged) > group.log_keep / 2;
     let crowded = group.log.segments() > SEGMENTS_MAX;
     // What is not applied yet stays: a purge that frees nothing is not tried each second.
-    let older = if crowded { group.log.last_before_newest(SEGMENTS_KEPT) } else { 0 };
+    let older = if crowded { group.log.last_before_newest(SEGMENTS_KEPT).min(held) } else { 0 };
     let older = older.max(damaged(group).await?).min(applied);
     if (!too_long && older <= purged) || group.state.damage().is_mending() {
         return Ok(None);
@@ -109,12 +117,36 @@ async fn purge(group: &Inner, asked: &mut u64) -> Result<Option<u64>, String> {
     };
     let metrics = ready.metrics(covered, "snapshot for a purge").await.map_err(|e| e.to_string())?;
     let snapshot = metrics.snapshot.map_or(0, |id| id.index);
-    let by_length = if too_long { snapshot.saturating_sub(group.log_keep) } else { 0 };
-    let upto = by_length.max(older.min(snapshot));
+    let upto = older.min(snapshot).max(if too_long { by_length(snapshot) } else { 0 });
     group.raft.trigger().purge_log(upto).await.map_err(|e| e.to_string())?;
     *asked = upto;
     tracing::info!(log_index = upto, "raft log purged");
     Ok(Some(snapshot))
+}
+
+/// The log index behind which members that answer still need all entries, from what they have or are being sent. Else
+/// one whose snapshot takes longer than the log lasts would need the next, and never catch up (decision 0033).
+fn held(group: &Inner, metrics: &openraft::RaftMetrics<crate::types::Types>, purged: u64) -> u64 {
+    let mut held = u64::MAX;
+    if group.full.load(Ordering::Relaxed) || planted(Bug::PurgedBehindTransfer) {
+        return held;
+    }
+    let last = metrics.last_log_index.unwrap_or(0);
+    let oldest =
+        last.saturating_sub(HELD_TIMES * group.log_keep).max(group.log.last_before_newest(HELD_SEGMENTS));
+    for (member, matched) in metrics.replication.iter().flatten() {
+        let answers = group.rpc.up(*member) || group.sessions.is_pulled_by(*member);
+        let has = matched.map(|id| id.index).max(group.sessions.offered_to(*member));
+        match has.filter(|has| answers && *has >= purged) {
+            Some(has) if has >= oldest => held = held.min(has),
+            Some(_) => tracing::warn!(
+                node = member.0,
+                "a member does not catch up, and the log is kept for it no longer; look at its disk and link, or write less"
+            ),
+            None => {}
+        }
+    }
+    held
 }
 
 /// The last entry of the damaged part of the log; 0: nothing is damaged.

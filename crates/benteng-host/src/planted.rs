@@ -87,6 +87,12 @@ bugs! {
     SnapshotOfLiveRows = "S4",
     /// The log is purged up to a snapshot that was never flushed.
     PurgedBeforeFlush = "S4",
+    /// The entries behind a snapshot are purged while it is being sent.
+    PurgedBehindTransfer = "S4",
+    /// The state is flushed for each snapshot that is offered, also to a node that is down.
+    FlushForEachOffer = "S4",
+    /// A transfer of a snapshot ends with the connection on which it was offered.
+    TransferBeginsAnew = "S5",
     /// A received snapshot is written over the rows in use.
     InstalledOverLiveRows = "S5",
     /// A received snapshot is switched to and reported without a flush.

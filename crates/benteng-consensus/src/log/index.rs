@@ -14,8 +14,8 @@ pub(super) struct Slot {
     pub(super) ticket: u64,
     /// Where it lies; `None` until it is durable.
     pub(super) place: Option<Place>,
-    /// The entry, while it is kept in memory: always until it is durable.
-    pub(super) entry: Option<Entry>,
+    /// The entry, while it is kept in memory: always until it is durable. Boxed: a million slots may have none.
+    pub(super) entry: Option<Box<Entry>>,
     bytes: usize,
 }
 
@@ -78,7 +78,13 @@ impl Index {
         }
         let bytes = weight(&entry);
         self.cached += bytes;
-        self.slots.push_back(Slot { id: entry.log_id, ticket, place: None, entry: Some(entry), bytes });
+        self.slots.push_back(Slot {
+            id: entry.log_id,
+            ticket,
+            place: None,
+            entry: Some(Box::new(entry)),
+            bytes,
+        });
         Ok(())
     }
 
@@ -130,6 +136,7 @@ impl Index {
                 self.evicted = self.evicted.saturating_sub(1);
             }
         }
+        self.slots.shrink_to(4 * self.slots.len());
         self.purged = self.purged.max(Some(upto));
     }
 

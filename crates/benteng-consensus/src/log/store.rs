@@ -221,7 +221,7 @@ impl LogStore {
             let log = self.index();
             let Some(slot) = log.slot(index) else { return Ok(None) };
             if let Some(entry) = &slot.entry {
-                return Ok(Some(entry.clone()));
+                return Ok(Some(Entry::clone(entry)));
             }
             let Some(place) = slot.place else {
                 return Err(io::Error::other(format!("entry {index} is neither in memory nor on disk")));
