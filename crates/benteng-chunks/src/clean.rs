@@ -3,7 +3,6 @@
 //! the segment any more and the index is flushed, release it. A crash anywhere leaves every chunk readable.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 
 use benteng_host::planted::{Bug, planted};
 use benteng_host::probe;
@@ -16,9 +15,14 @@ use crate::open::changes_of;
 use crate::pipeline::Work;
 use crate::store::Store;
 use crate::tomb::Grave;
+use crate::walk::Walk;
 
 /// Copies under way at once: enough to share an fsync, little memory.
 const COPIES_AT_ONCE: usize = 4;
+/// Tombstones that are written again in one batch of the index; appends wait behind it.
+const TOMBSTONES_AT_ONCE: usize = 512;
+/// Records that are looked up before other tasks have a turn; a segment has up to 30,000 chunks.
+const LOOKUPS_AT_ONCE: usize = 256;
 
 /// What one call of [`Store::clean`] did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -49,7 +53,7 @@ impl Store {
     pub async fn clean(&self) -> Result<Cleaned, Error> {
         let _one = self.cleaning.acquire().await.map_err(|_| Error::Stopped)?;
         let space = self.reserve.look().await?;
-        let Some((segment, live_bytes)) = self.worth_cleaning(space.free)? else {
+        let Some((segment, live_bytes)) = self.worth_cleaning(space.free).await? else {
             return Ok(Cleaned::default());
         };
         if live_bytes > 0 && space.free < live_bytes {
@@ -74,11 +78,11 @@ impl Store {
             }
         }
         settle(&mut under_way).await?;
-        if !tombstones.is_empty() {
-            self.pipeline.run(Work::Bury(tombstones)).await?;
+        for ids in tombstones.chunks(TOMBSTONES_AT_ONCE) {
+            self.pipeline.run(Work::Bury(ids.to_vec())).await?;
         }
-        if !evicted.is_empty() {
-            self.evict_again(evicted).await?;
+        for ids in evicted.chunks(TOMBSTONES_AT_ONCE) {
+            self.evict_again(ids.to_vec()).await?;
         }
         self.copy_hidden(segment.number, &mut cleaned).await?;
         probe("chunk_segment_copied_out");
@@ -92,9 +96,8 @@ impl Store {
             self.kv.flush().await?;
         }
         self.journal.release(Release::Segment(segment.number)).await?;
-        let (_, gone) = self.tombstones(&self.journal.segments())?;
-        self.index.forget(&gone).await?;
         self.segment_is_gone(segment.number);
+        self.forget_tombs().await?;
         cleaned.released_bytes = segment.bytes;
         metrics::counter!("benteng_chunks_cleaned_bytes_total").increment(segment.bytes);
         Ok(cleaned)
@@ -116,10 +119,11 @@ impl Store {
                 Err(e) => return Err(e.into()),
             }
         }
-        let live: BTreeSet<SegmentNo> =
-            self.journal.segments().iter().map(|segment| segment.number).collect();
         let mut keeps = Vec::new();
-        for change in changes {
+        for (n, change) in (1_usize..).zip(changes) {
+            if n.is_multiple_of(LOOKUPS_AT_ONCE) {
+                tokio::task::yield_now().await;
+            }
             match change {
                 Change::Chunk(place, header) | Change::Copy(place, header, _) => {
                     if let Some(Entry::Live(entry)) = self.index.get(header.id)?
@@ -131,19 +135,13 @@ impl Store {
                 Change::Bury(..) | Change::Evict(..) => {}
             }
         }
-        // Of the index, not of the records: a tombstone behind a damaged header must not be lost with it.
-        self.index.buried(&mut |id, tomb| {
-            // Records of it elsewhere would come back to life in a rebuilt index.
-            let needed =
-                tomb.at == number && tomb.dead_in.iter().any(|one| *one != number && live.contains(one));
-            if needed {
-                keeps.push(match tomb.grave {
-                    Grave::Removed => Keep::Tombstone(id),
-                    Grave::Evicted => Keep::Evicted(id),
-                });
-            }
-            ControlFlow::Continue(())
-        })?;
+        self.needed_tombs(&BTreeSet::from([number]), |id, tomb| {
+            keeps.push(match tomb.grave {
+                Grave::Removed => Keep::Tombstone(id),
+                Grave::Evicted => Keep::Evicted(id),
+            });
+        })
+        .await?;
         Ok(keeps)
     }
 
@@ -165,16 +163,14 @@ impl Store {
         if self.index.uses(|uses| uses.chunks_in(from)) <= cleaned.corrupt.len() as u64 {
             return Ok(());
         }
-        let mut hidden = Vec::new();
-        self.index.list(None, &mut |id, live| {
-            if live.place.segment == from && !cleaned.corrupt.contains(&id) {
-                hidden.push(id);
+        let mut walk = Walk::default();
+        while let Some(page) = walk.chunks(self).await? {
+            for (id, live) in page {
+                if live.place.segment == from && !cleaned.corrupt.contains(&id) {
+                    let answer = self.copy_out(id, from, cleaned).await?;
+                    settle(&mut answer.into_iter().collect()).await?;
+                }
             }
-            ControlFlow::Continue(())
-        })?;
-        for id in hidden {
-            let answer = self.copy_out(id, from, cleaned).await?;
-            settle(&mut answer.into_iter().collect()).await?;
         }
         Ok(())
     }

@@ -177,6 +177,10 @@ impl Index {
             }
             ControlFlow::Continue(())
         })?;
+        self.buried(None, &mut |_, tomb| {
+            memory.uses.add_tomb(tomb.at);
+            ControlFlow::Continue(())
+        })?;
         self.each(QUARANTINED, None, |_| Some(()), &mut |id, ()| {
             memory.quarantined.insert(id);
             ControlFlow::Continue(())
@@ -223,12 +227,13 @@ impl Index {
         self.each(LIVE, after, Live::decode, visit)
     }
 
-    /// Visits tombstones.
+    /// Visits tombstones, likewise.
     pub(crate) fn buried(
         &self,
+        after: Option<ChunkId>,
         visit: &mut dyn FnMut(ChunkId, Tomb) -> ControlFlow<()>,
     ) -> Result<(), Error> {
-        self.each(BURIED, None, Tomb::decode, visit)
+        self.each(BURIED, after, Tomb::decode, visit)
     }
 
     pub(crate) fn get(&self, id: ChunkId) -> Result<Option<Entry>, Error> {
@@ -270,7 +275,7 @@ impl Index {
             Update { index: self, ends, batch: Batch::default(), seen: BTreeMap::new(), moves: Vec::new() };
         let outcomes: Vec<Outcome> =
             changes.into_iter().map(|change| update.change(change)).collect::<Result<_, _>>()?;
-        let Update { mut batch, moves, .. } = update;
+        let Update { mut batch, moves, seen, .. } = update;
         let mut mark = vec![VERSION];
         mark.put_slice(Uuid::as_bytes(&self.store.0));
         mark.put_u64_le(reaches.0);
@@ -284,6 +289,11 @@ impl Index {
         }
         let mut memory = self.memory();
         memory.reaches = reaches;
+        for entry in seen.into_values() {
+            if let Some(Entry::Buried(tomb)) = entry {
+                memory.uses.add_tomb(tomb.at);
+            }
+        }
         for Move { id, from, to } in moves {
             from.iter().for_each(|place| memory.uses.subtract(place));
             to.iter().for_each(|place| memory.uses.add(place));
@@ -309,6 +319,11 @@ impl Index {
         let mut batch = Batch::default();
         ids.iter().for_each(|id| batch.delete(key(BURIED, *id)));
         Ok(self.kv.write(batch).await?)
+    }
+
+    /// No tombstone of these segments is left.
+    pub(crate) fn forgotten(&self, segments: &BTreeSet<SegmentNo>) {
+        self.memory().uses.tombs.retain(|segment, _| !segments.contains(segment));
     }
 
     pub(crate) async fn quarantine(&self, id: ChunkId) -> Result<(), Error> {

@@ -13,6 +13,7 @@ mod clean; // moves live chunks out of a segment, then releases it
 mod error; // what can go wrong, and what to do about it
 #[cfg(debug_assertions)]
 pub mod fuzz; // what decoders must bear; none in a release build
+mod graves; // which tombstones are still needed
 mod identity; // the store's own id, drawn once
 mod index; // chunk -> place, rebuilt from the journal at will
 mod open; // boot: the index catches up with the journal
@@ -22,6 +23,7 @@ mod space; // the reserve, with hysteresis (O6)
 mod store; // the public handle
 mod tomb; // what is kept of chunks that are gone
 mod usage; // live bytes by segment
+mod walk; // a whole table of the index, page by page
 mod worth; // which segment to clean
 
 pub use benteng_journal::Mark;

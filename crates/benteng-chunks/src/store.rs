@@ -79,6 +79,8 @@ pub struct Store {
     pub(crate) clock: Arc<dyn Clock>,
     /// What lived in each segment when cleaning was looked for last.
     pub(crate) seen: Mutex<BTreeMap<SegmentNo, Seen>>,
+    /// Tombstones that are needed, by segment, as far as they were counted since the last release.
+    pub(crate) tombs_counted: Mutex<BTreeMap<SegmentNo, u64>>,
     damaged: u64,
 }
 
@@ -144,6 +146,7 @@ impl Store {
                 rotten,
                 clock: host.clock,
                 seen: Mutex::default(),
+                tombs_counted: Mutex::default(),
                 damaged,
             };
             store.state_found()?;

@@ -27,10 +27,12 @@ pub struct Usage {
     pub damaged: u64,
 }
 
-/// Live chunks by segment.
+/// Live chunks and tombstones by segment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Uses {
     by_segment: BTreeMap<SegmentNo, Use>,
+    /// Never too few; one that is written again counts twice.
+    pub(crate) tombs: BTreeMap<SegmentNo, u64>,
     pub(crate) chunks: u64,
     pub(crate) live_bytes: u64,
 }
@@ -60,6 +62,15 @@ impl Uses {
         }
         self.chunks = self.chunks.saturating_sub(1);
         self.live_bytes = self.live_bytes.saturating_sub(place.stored_len());
+    }
+
+    pub(crate) fn add_tomb(&mut self, at: SegmentNo) {
+        *self.tombs.entry(at).or_default() += 1;
+    }
+
+    /// Tombstones in a segment, at most.
+    pub(crate) fn tombs_in(&self, segment: SegmentNo) -> u64 {
+        self.tombs.get(&segment).copied().unwrap_or(0)
     }
 
     /// Bytes of live chunks in a segment.

@@ -6,12 +6,10 @@
 //! (M. Rosenblum and J. K. Ousterhout, "The Design and Implementation of a Log-Structured File System", 1992, §3.5).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 use std::sync::PoisonError;
 
 use benteng_host::Mono;
 use benteng_journal::{SegmentInfo, SegmentNo};
-use benteng_meta::ids::ChunkId;
 
 use crate::error::Error;
 use crate::index::Entry;
@@ -19,6 +17,8 @@ use crate::store::Store;
 
 /// Share of dead bytes, in percent, from which on further deaths put a segment's cleaning off no more: little is left to copy.
 const MOSTLY: u64 = 75;
+/// Bytes of a tombstone alone in its record; together they take less.
+const TOMBSTONE: u64 = 96;
 
 /// Live bytes of a segment as they were seen last, and since when it waits to be cleaned.
 pub(crate) struct Seen {
@@ -44,8 +44,8 @@ impl Store {
         seen.iter().filter(|(_, seen)| quiet(seen)).map(|(number, _)| *number).collect()
     }
 
-    /// The segment to clean, and the bytes in it that must be copied.
-    pub(crate) fn worth_cleaning(&self, free: u64) -> Result<Option<(SegmentInfo, u64)>, Error> {
+    /// The segment to clean, and the bytes in it that must be copied, at most.
+    pub(crate) async fn worth_cleaning(&self, free: u64) -> Result<Option<(SegmentInfo, u64)>, Error> {
         let (_, _, pressed) = self.reserve.last();
         // Corrupt chunks cannot be copied: their segments are not released before their repair.
         let mut corrupt = BTreeMap::<SegmentNo, u64>::new();
@@ -63,7 +63,7 @@ impl Store {
             if !segment.sealed || segment.number >= reaches {
                 return None;
             }
-            let live = self.index.uses(|uses| uses.bytes(segment.number)) + tombstones;
+            let live = self.index.uses(|uses| uses.bytes(segment.number)) + tombstones * TOMBSTONE;
             let (used, dead) =
                 (segment.end - segment.first, (segment.end - segment.first).saturating_sub(live));
             if let Some(corrupt) = corrupt.get(&segment.number) {
@@ -77,35 +77,23 @@ impl Store {
             let rank = (damaged.contains(&segment.number) && live < free, dead);
             ((worth && dead > 0) || rank.0).then_some((segment, live, rank))
         };
-        // Tombstones are many. Mostly no segment is worth it even without them, and they are not counted.
-        if !segments.iter().any(|segment| rated(*segment, 0).is_some()) {
-            return Ok(None);
+        let best = |tombstones: &dyn Fn(SegmentNo) -> u64| {
+            let candidates =
+                segments.iter().filter_map(|segment| rated(*segment, tombstones(segment.number)));
+            candidates.max_by_key(|(_, _, rank)| *rank).map(|(segment, live, _)| (segment, live))
+        };
+        // Tombstones are many. They are not looked at while a segment is worth it even if all of its own are needed, nor
+        // for one that is not even if none is.
+        let surely = best(&|segment| self.index.uses(|uses| uses.tombs_in(segment)));
+        if surely.is_some_and(|(_, live)| live <= free) {
+            return Ok(surely);
         }
-        let (needed, _) = self.tombstones(&segments)?;
-        let candidates = segments
-            .into_iter()
-            .filter_map(|segment| rated(segment, needed.get(&segment.number).copied().unwrap_or(0)));
-        Ok(candidates.max_by_key(|(_, _, rank)| *rank).map(|(segment, live, _)| (segment, live)))
-    }
-
-    /// Bytes of tombstones that must stay, by the segment in which they lie, and those whose
-    /// segment has been released.
-    pub(crate) fn tombstones(
-        &self,
-        segments: &[SegmentInfo],
-    ) -> Result<(BTreeMap<SegmentNo, u64>, Vec<ChunkId>), Error> {
-        /// A tombstone alone in its record; together they take less.
-        const TOMBSTONE: u64 = 96;
-        let live: BTreeSet<SegmentNo> = segments.iter().map(|segment| segment.number).collect();
-        let (mut bytes, mut gone) = (BTreeMap::new(), Vec::new());
-        self.index.buried(&mut |id, tomb| {
-            if !live.contains(&tomb.at) {
-                gone.push(id);
-            } else if tomb.dead_in.iter().any(|segment| *segment != tomb.at && live.contains(segment)) {
-                *bytes.entry(tomb.at).or_insert(0) += TOMBSTONE;
-            }
-            ControlFlow::Continue(())
-        })?;
-        Ok((bytes, gone))
+        let maybe = segments
+            .iter()
+            .filter(|segment| rated(**segment, 0).is_some())
+            .map(|segment| segment.number)
+            .collect();
+        let needed = self.count_needed_tombs(maybe).await?;
+        Ok(best(&|segment| needed.get(&segment).copied().unwrap_or(0)))
     }
 }

@@ -42,7 +42,7 @@ pub use probe::{probe, witness, witnessed};
 pub use random::{Neighbours, Random, random_array, random_u64};
 pub use seats::{AnswerBody, Busy, Seat, Seats};
 pub use tasks::{Task, TaskFailed, Tasks, compute};
-pub use time::{Clock, Elapsed, Mono, Wall, sleep, timeout};
+pub use time::{Clock, Elapsed, Mono, Wall, rest, sleep, timeout};
 
 /// A boxed future that owns what it needs; the shape of everything that may block.
 pub type Fut<T> = futures::future::BoxFuture<'static, T>;

@@ -46,6 +46,14 @@ pub fn sleep(clock: &dyn Clock, d: Duration) -> Fut<()> {
     clock.sleep_until(clock.now() + d)
 }
 
+/// Between two steps of long work: lets all other tasks run, for `d` but a second at most. `d` is reckoned from how long
+/// the step took, and a process or disk that stood still for a minute is no reason to wait for another.
+pub async fn rest(clock: &dyn Clock, d: Duration) {
+    let until = clock.now() + d.min(Duration::from_secs(1));
+    tokio::task::yield_now().await;
+    clock.sleep_until(until).await;
+}
+
 /// The deadline passed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Elapsed;

@@ -254,3 +254,31 @@ fn i4_a_corrupt_chunk_is_restored_only_by_its_equal_and_its_file_goes() {
         assert!(bench.world.files().iter().all(|file| bench.world.contents(file) != damaged));
     });
 }
+
+/// Pages of them, and a start between their writing and the cleaning: it must know which segments have any.
+#[test]
+fn j5_thousands_of_tombstones_outlive_their_segment() {
+    let mut bench = Bench::new(31);
+    (bench.options.segment_bytes, bench.options.clean_percent) = (2 << 20, 60);
+    let (small, staying, junk) = (0..2100, 3000..3050, 4000..4050);
+    bench.boot(async |store| {
+        let append = async |ids: Range<u32>, len| {
+            futures::future::try_join_all(ids.map(|n| store.append(chunk(n, len)))).await.expect("appends");
+        };
+        append(small.clone(), 1).await;
+        append(staying.clone(), 12_000).await;
+        store.journal.roll().await.expect("rolls");
+        append(junk.clone(), 12_000).await;
+        store.remove(small.chain(junk).map(id).collect()).await.expect("removes");
+        store.close().await.expect("closes");
+    });
+    bench.kv.state_is_durable();
+    bench.boot(async |store| {
+        assert_eq!(store.clean().await.expect("cleans").segment, Some(SegmentNo(2)));
+        assert_eq!(store.clean().await.expect("cleans").segment, None);
+    });
+    let tombstones = bench.kv.keys().into_iter().filter(|key| key.starts_with(b"c/b/"));
+    assert_eq!(tombstones.count(), 2100, "those of the junk went with it");
+    bench.kv.lose_all();
+    assert_eq!(bench.boot(async |store| store.usage().chunks), Some(staying.len() as u64));
+}
