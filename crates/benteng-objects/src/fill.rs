@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
-use benteng_host::KvView;
+use benteng_host::{KvView, rest};
 use benteng_meta::Command;
 use benteng_meta::ids::*;
 use futures::StreamExt;
 
-use crate::Result;
 use crate::core::Core;
 use crate::heal::{Healed, Suspicion, heal};
 use crate::rows::{self, Cursor};
+use crate::{Error, Result, repair};
 
 /// Rows per look at the state.
 const PAGE: usize = 256;
@@ -42,7 +42,7 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
     if groups.is_empty() {
         return Ok(false);
     }
-    let to_fill = lacking(core, &groups)?;
+    let to_fill = lacking(core, &groups).await?;
     core.progress.to_fill.store(to_fill, Ordering::Relaxed);
     tracing::info!(groups = groups.len(), chunks = to_fill, "filling placement groups");
     let mut cursor = Cursor::START;
@@ -50,16 +50,10 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
     while cursor != Cursor::End {
         // Every row that was committed before the moves began is in each of these views, unless it
         // died since; what is committed later counts its copies against the target by itself (O2).
-        let (named, next) = rows::page(&*core.group.local()?, &cursor, PAGE)?;
-        cursor = next;
-        let mut chunks = named
-            .into_iter()
-            .flat_map(rows::Named::chunks)
-            .filter(|chunk| groups.contains_key(&chunk.placement_group()))
-            .peekable();
-        while chunks.peek().is_some() {
-            let batch: Vec<ChunkId> = chunks.by_ref().take(BATCH).collect();
-            let (copied, stuck) = fill_batch(core, batch).await;
+        for batch in page(core, &groups, &mut cursor).await?.chunks(BATCH) {
+            let (copied, stuck) = fill_batch(core, batch.to_vec()).await;
+            // Nothing waits for a chunk that is here already.
+            tokio::task::yield_now().await;
             sum.copied += copied;
             sum.stuck += stuck.len() as u64;
             if !stuck.is_empty() {
@@ -76,27 +70,43 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
     }
     let groups: Vec<(PlacementGroup, StateSeq)> = groups.into_iter().collect();
     tracing::info!(groups = groups.len(), chunks = sum.copied, "placement groups are filled");
-    core.group.propose(Command::Filled { node: core.me, groups }, None).await?;
+    for some in groups.chunks(repair::groups_per_command(core)?) {
+        core.group.propose(Command::Filled { node: core.me, groups: some.to_vec() }, None).await?;
+    }
     core.progress.filling.store(0, Ordering::Relaxed);
     core.progress.to_fill.store(0, Ordering::Relaxed);
     Ok(true)
 }
 
+/// The chunks of these groups that the next page of rows names. Rests as long as it has read: requests and heartbeats
+/// share this thread, and a site may have millions of rows (I7).
+async fn page(
+    core: &Core,
+    groups: &BTreeMap<PlacementGroup, StateSeq>,
+    cursor: &mut Cursor,
+) -> Result<Vec<ChunkId>> {
+    let began = core.host.clock.now();
+    let (named, next) = rows::page(&*core.group.local()?, cursor, PAGE)?;
+    *cursor = next;
+    let chunks = named.into_iter().flat_map(rows::Named::chunks);
+    let chunks = chunks.filter(|chunk| groups.contains_key(&chunk.placement_group())).collect();
+    rest(&*core.host.clock, core.host.clock.now().since(began)).await;
+    Ok(chunks)
+}
+
 /// Chunks of these groups that this node's store has not: what a round is to copy, for the estimate.
-fn lacking(core: &Core, groups: &BTreeMap<PlacementGroup, StateSeq>) -> Result<u64> {
+async fn lacking(core: &Core, groups: &BTreeMap<PlacementGroup, StateSeq>) -> Result<u64> {
     let mut cursor = Cursor::START;
     let mut lacking = 0;
     while cursor != Cursor::End {
-        let (named, next) = rows::page(&*core.group.local()?, &cursor, PAGE)?;
-        cursor = next;
-        let chunks = named.into_iter().flat_map(rows::Named::chunks);
-        for chunk in chunks.filter(|chunk| groups.contains_key(&chunk.placement_group())) {
-            let here = core
-                .copies
-                .disk()
-                .stat(chunk)
-                .map_err(|e| crate::Error::Unavailable { why: e.to_string() })?;
-            lacking += u64::from(here.is_none());
+        // One row names up to 1,280.
+        for chunks in page(core, groups, &mut cursor).await?.chunks(PAGE) {
+            for chunk in chunks {
+                let here =
+                    core.copies.disk().stat(*chunk).map_err(|e| Error::Unavailable { why: e.to_string() })?;
+                lacking += u64::from(here.is_none());
+            }
+            tokio::task::yield_now().await;
         }
     }
     Ok(lacking)

@@ -12,7 +12,7 @@ use benteng_meta::placement::Candidate;
 use benteng_meta::{Command, FloorRow, GatewayRow, NodeRow, NodeState, PlacementRow, SiteRow, key, query};
 
 use crate::core::Core;
-use crate::{Result, removal};
+use crate::{Result, removal, repair};
 
 /// A learner may vote once it is behind by at most so many entries.
 const LAG_MAX: u64 = 1000;
@@ -184,7 +184,9 @@ async fn keep_placement(
     if !moves.is_empty() {
         probe("placement_moved");
         tracing::info!(groups = moves.len(), copies = wanted, "placement groups begin to move");
-        core.group.propose(Command::SetTargets(moves), None).await?;
+        for some in moves.chunks(repair::groups_per_command(core)?) {
+            core.group.propose(Command::SetTargets(some.to_vec()), None).await?;
+        }
         return Ok(());
     }
     // Writes go to current and target alike, so the minimum can be met as soon as the moves have

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 
-use benteng_host::{KvView, Visit, prefix_end};
+use benteng_host::{KvView, Visit, prefix_end, rest};
 use benteng_meta::apply::REPAIR_CHUNKS_MAX;
 use benteng_meta::ids::*;
 use benteng_meta::{Command, RepairRow, codec, key, query};
@@ -17,7 +17,10 @@ use crate::heal::{Healed, Suspicion, heal};
 /// Rows worked on per round.
 const PAGE: usize = 64;
 /// Rows looked at per round: those of other nodes are passed over.
-const LOOK_MAX: usize = 20_000;
+const LOOK_MAX: usize = 1000;
+/// A round that finds none of its own rests so many times as long as it looked: while a node is down the queue is all
+/// that node's, and the others have its clients, too.
+const REST: u32 = 19;
 
 /// Where this node is in the queue.
 #[derive(Default)]
@@ -36,6 +39,7 @@ impl Repair {
             return Ok(false);
         }
         let after = self.cursor.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let began = core.host.clock.now();
         let (chunks, next) = page(&*view, core.me, after.as_deref())?;
         drop(view);
         if after.is_none() {
@@ -44,6 +48,7 @@ impl Repair {
         let more = next.is_some();
         *self.cursor.lock().unwrap_or_else(PoisonError::into_inner) = next;
         if chunks.is_empty() {
+            rest(&*core.host.clock, core.host.clock.now().since(began) * REST).await;
             return Ok(more);
         }
 
@@ -82,6 +87,15 @@ impl Repair {
         }
         Ok(more && !done.is_empty())
     }
+}
+
+/// How many placement groups one command may move or switch. Applying it walks their part of the queue, on all nodes at
+/// once, and after a long outage that holds all that was written meanwhile (I7).
+///
+/// Errors: the local state cannot be read.
+pub(crate) fn groups_per_command(core: &Core) -> Result<usize> {
+    let queued = usize::try_from(query::clock(&*core.group.local()?)?.chunks_short).unwrap_or(usize::MAX);
+    Ok((usize::from(PlacementGroup::COUNT) * REPAIR_CHUNKS_MAX / queued.max(1)).max(1))
 }
 
 /// A page of chunks that `me` lacks, behind `after`; and where the next page begins, if there is one.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use benteng_chunks::Mark;
 use benteng_consensus::GroupStatus;
-use benteng_host::{probe, sleep};
+use benteng_host::{probe, rest, sleep};
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::*;
 use bytes::Bytes;
@@ -30,8 +30,8 @@ const SLICE_MIN: u64 = 5 << 20;
 const STEP: u64 = 256 << 10;
 /// A pass that was asked for rests so many times as long as a step took: all nodes are asked at once, and requests go on.
 const REST: u32 = 19;
-/// But no longer than this: a disk that stood still for a minute is no reason to wait for ten.
-const REST_MAX: Duration = Duration::from_secs(1);
+/// Between two slices at least.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Log and store are small beside the chunks and are read again so many times within the period at most.
 const LOG_PASSES: i64 = 4;
 /// Where a pass is kept beside the store's index.
@@ -277,7 +277,7 @@ fn pace(core: &Core, took: Duration) -> (u64, Duration) {
 /// As [`pace`], so that `whole` is read in three quarters of `period`: the rest is for the ordered store, and for being down.
 fn steady(whole: u64, period: Duration, took: Duration) -> (u64, Duration) {
     let slices = (period.as_secs() / 4 * 3 / PAUSE.as_secs()).max(1);
-    (whole.div_ceil(slices).max(SLICE_MIN), PAUSE.saturating_sub(took).max(REST_MAX))
+    (whole.div_ceil(slices).max(SLICE_MIN), PAUSE.saturating_sub(took).max(PAUSE_MIN))
 }
 
 /// What one step has read.
@@ -303,7 +303,7 @@ async fn slice(core: &Core, budget: u64) -> Result<(), CopyError> {
         left = left.saturating_sub(step.bytes);
         if pass.asked {
             let took = core.host.clock.now().since(began);
-            sleep(&*core.host.clock, (took * REST).min(REST_MAX)).await;
+            rest(&*core.host.clock, took * REST).await;
         }
         if step.over || left == 0 {
             break;

@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use benteng_host::{KvView, Visit, prefix_end};
+use benteng_host::{KvView, Visit, compute, prefix_end};
 use benteng_meta::ids::*;
 use benteng_meta::{BucketRow, NodeRow, NodeState, PlacementRow, RepairRow, UsageRow, codec, key, query};
 
-use crate::Result;
 use crate::core::Core;
 use crate::wire::{Report, Vitals};
+use crate::{Error, Result};
 
 /// How long another node's store may take to say how it is.
 const REPORT: Duration = Duration::from_secs(1);
-/// Rows of the repair queue that are looked at for the oldest.
-const LOOK_MAX: usize = 10_000;
+/// Rows of the repair queue that are looked at for whoever asks.
+const LOOK_MAX: u64 = 250_000;
+/// And for the gauge of an estimate.
+const SAMPLE: u64 = 10_000;
 
 /// The site as of now.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,11 +120,14 @@ pub(crate) async fn status(core: &Core) -> Result<SiteStatus> {
     let clock = query::clock(&*view)?;
     let (objects, bytes) = usage(&*view)?;
     let rows = query::nodes(&*view)?;
-    let live = |node: &NodeId| rows.iter().any(|(id, row)| id == node && row.state != NodeState::Removed);
+    let members: Vec<NodeId> =
+        rows.iter().filter(|(_, row)| row.state != NodeState::Removed).map(|(id, _)| *id).collect();
+    let live = move |node: &NodeId| members.contains(node);
     let placements: BTreeMap<_, _> = query::placements(&*view)?.into_iter().collect();
-    let moves = moves(&placements, site.copies, live);
-    let short = short(&*view, &placements, clock.chunks_short, live)?;
-    drop(view);
+    let moves = moves(&placements, site.copies, &live);
+    let read_queue = move || short(&*view, &placements, clock.chunks_short, LOOK_MAX, live);
+    let short = compute(&*core.host.tasks, "repair queue", read_queue).await;
+    let short = short.map_err(|e| Error::Unavailable { why: e.to_string() })??;
 
     let group = core.group.status();
     let reports = reports(core, &rows).await;
@@ -214,6 +219,9 @@ fn findings(status: &SiteStatus) -> Said {
         let since = status.oldest_short.map_or(0, |at| status.now.0.saturating_sub(at.0).max(0) / 1_000_000);
         said.harm.push(format!("{} chunks lack a copy, the oldest for {since} s", status.chunks_short));
     }
+    if status.chunks_short > LOOK_MAX {
+        said.harm.push(format!("only {LOOK_MAX} of them were looked at: more may have one copy, or none"));
+    }
     if status.chunks_lost > 0 {
         let why = format!("{} chunks have no good copy on the nodes that hold them", status.chunks_lost);
         said.harm.push(why);
@@ -278,7 +286,7 @@ pub(crate) fn own_repair_seconds(core: &Core) -> Result<u64> {
     let all = query::clock(&*view)?.chunks_short;
     let missing = match all {
         0 => BTreeMap::new(),
-        _ => short(&*view, &BTreeMap::new(), all, |_| true)?.missing,
+        _ => short(&*view, &BTreeMap::new(), all, SAMPLE, |_| true)?.missing,
     };
     let lacks = missing.get(&core.me).copied().unwrap_or(0);
     Ok(seconds_left(&core.report(), lacks, core.rates().repair))
@@ -328,6 +336,7 @@ fn short(
     view: &dyn KvView,
     placements: &BTreeMap<PlacementGroup, PlacementRow>,
     all: u64,
+    look_max: u64,
     live: impl Fn(&NodeId) -> bool,
 ) -> Result<Short> {
     let table = key::table(key::Table::Repair);
@@ -349,15 +358,15 @@ fn short(
             }
             Err(e) => failed = Some(e),
         }
-        if failed.is_some() || seen >= LOOK_MAX { Visit::Break(()) } else { Visit::Continue(()) }
+        if failed.is_some() || seen >= look_max { Visit::Break(()) } else { Visit::Continue(()) }
     })
     .map_err(benteng_meta::Error::from)?;
     if let Some(e) = failed {
         return Err(e.into());
     }
-    if seen >= LOOK_MAX {
+    if seen >= look_max {
         // The rest of the queue is like its beginning, as far as anybody knows.
-        short.missing.values_mut().for_each(|n| *n = n.saturating_mul(all) / LOOK_MAX as u64);
+        short.missing.values_mut().for_each(|n| *n = n.saturating_mul(all) / look_max);
     }
     Ok(short)
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use benteng_host::{KvView, probe};
+use benteng_host::{KvView, probe, rest};
 use benteng_meta::ids::*;
 use benteng_meta::{PlacementRow, RepairRow, key, query};
 use tokio::sync::{RwLock, RwLockReadGuard};
@@ -84,12 +84,15 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
     }
     let (mut after, mut evicted, mut kept) = (None, 0_u64, BTreeSet::new());
     loop {
+        let began = core.host.clock.now();
         let page = core.copies.disk().list(after, PAGE).map_err(failed)?;
         let Some((last, _)) = page.last() else { break };
         after = Some(*last);
         let of_ripe = page.into_iter().map(|(chunk, _)| chunk);
         let chunks: Vec<ChunkId> = of_ripe.filter(|chunk| ripe.contains(&chunk.placement_group())).collect();
         if chunks.is_empty() {
+            // So it is with all pages after each start, at a site of more nodes than copies.
+            rest(&*core.host.clock, core.host.clock.now().since(began)).await;
             continue;
         }
         let gone = give_up(core, &chunks).await?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use benteng_host::planted::{Bug, planted};
 
-use super::topology::{node, placement, repair_only};
+use super::topology::{node, placement, repair_only, repairs};
 use super::{Now, Step};
 use crate::ids::*;
 use crate::row::*;
@@ -220,16 +220,16 @@ fn held(tx: &Tx<'_>, id: NodeId, left: &BTreeSet<NodeId>) -> Result<Held> {
 /// Chunks of the repair queue of which fewer than `wanted` good copies would be left; of groups that the
 /// node has left, those without any: it may still have one.
 fn needed(tx: &Tx<'_>, held: &Held, left: &BTreeSet<NodeId>, wanted: usize) -> Result<u64> {
-    let prefix = key::table(key::Table::Repair);
     let mut needed = 0;
-    for (row_key, repair) in tx.range::<RepairRow>(&prefix, &benteng_host::prefix_end(&prefix), usize::MAX)? {
-        let Some(group) = key::split_repair(&row_key).map(|chunk| chunk.placement_group()) else { continue };
-        let good = |node: &&NodeId| left.contains(node) && !repair.missing.contains(node);
-        let enough = match held.iter().find(|(own, _)| *own == group) {
-            Some((_, others)) => others.iter().filter(good).count() >= wanted,
-            None => placement(tx, group)?.current.iter().filter(good).count() > 0,
+    for group in (0..PlacementGroup::COUNT).map(PlacementGroup) {
+        let (holders, wanted) = match held.iter().find(|(own, _)| *own == group) {
+            Some((_, others)) => (others.clone(), wanted),
+            None => (placement(tx, group)?.current, 1),
         };
-        needed += u64::from(!enough);
+        for (_, repair) in repairs(tx, group)? {
+            let good = |node: &&NodeId| left.contains(node) && !repair.missing.contains(node);
+            needed += u64::from(holders.iter().filter(good).count() < wanted);
+        }
     }
     Ok(needed)
 }

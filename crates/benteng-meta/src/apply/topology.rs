@@ -110,10 +110,13 @@ pub(super) fn switch_if_ready(tx: &mut Tx<'_>, group: PlacementGroup) -> Result<
         return Ok(());
     };
     let all_filled = target.iter().all(|node| current.contains(node) || filled.contains(node));
+    if !all_filled && !planted(Bug::SwitchBeforeFilled) {
+        // Before the queue is read: each deletion of a chunk that stands in it comes by here.
+        return Ok(());
+    }
     let short = repairs(tx, group)?;
     let lacking = short.iter().any(|(_, row)| row.missing.iter().any(|node| target.contains(node)));
-    let (filled, complete) = (planted(Bug::SwitchBeforeFilled), planted(Bug::SwitchWhileLacking));
-    if (all_filled || filled) && (!lacking || complete) {
+    if !lacking || planted(Bug::SwitchWhileLacking) {
         // States that the move ended rightly, for the simulator (O3).
         witness("group_switched", group.0.into(), || u128::from(!all_filled || lacking));
         repair_only(tx, group, &target)?;
@@ -125,7 +128,8 @@ pub(super) fn switch_if_ready(tx: &mut Tx<'_>, group: PlacementGroup) -> Result<
     Ok(())
 }
 
-fn repairs(tx: &Tx<'_>, group: PlacementGroup) -> Result<Vec<(Bytes, RepairRow)>> {
+/// The repair queue of a group.
+pub(super) fn repairs(tx: &Tx<'_>, group: PlacementGroup) -> Result<Vec<(Bytes, RepairRow)>> {
     let prefix = key::repairs(group);
     tx.range(&prefix, &benteng_host::prefix_end(&prefix), usize::MAX)
 }

@@ -57,6 +57,8 @@ fn a_site_is_healthy_only_if_nothing_is_missing() {
     assert_eq!(harm(&site(vec![node(1, true), node(2, false)])), ["node 2 (n2) does not answer"]);
     let short = SiteStatus { chunks_short: 2, oldest_short: Some(SiteTime(4_000_000)), ..site(vec![]) };
     assert_eq!(harm(&short), ["2 chunks lack a copy, the oldest for 5 s"]);
+    let many = SiteStatus { chunks_short: 250_001, ..short };
+    assert_eq!(harm(&many)[1], "only 250000 of them were looked at: more may have one copy, or none");
     let moving = SiteStatus { groups_moving: 4, filling: (3, 8), ..site(vec![]) };
     assert_eq!(harm(&moving), ["4 placement groups are moving; 3 of 8 copies are filled"]);
     let thin = SiteStatus { groups_short: 5, ..site(vec![]) };
