@@ -4,6 +4,7 @@
 //! are whole parts per million and the arithmetic is of integers: floats differ between
 //! machines.
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -151,7 +152,7 @@ impl Clock for SimClock {
                     }
                     anchors.until(at)
                 };
-                futures::future::select(Box::pin(tokio::time::sleep(left)), Box::pin(changed)).await;
+                futures::future::select(pin!(tokio::time::sleep(left)), pin!(changed)).await;
             }
         })
     }

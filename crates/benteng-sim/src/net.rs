@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 
 use benteng_host::{Error, Fut, Listener, Net, Result, Stream};
 use futures::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use turmoil::net::{TcpListener, TcpStream};
 
 use crate::random::{SimRng, below};
@@ -108,11 +108,8 @@ impl AsyncRead for Split {
             return Poll::Ready(Ok(()));
         }
         let most = self.net.split(buf.remaining());
-        let mut taken = ReadBuf::new(buf.initialize_unfilled_to(most.min(64 << 10)));
-        let end = Pin::new(&mut self.inner).poll_read(cx, &mut taken);
-        let n = taken.filled().len();
-        buf.advance(n);
-        end
+        let mut taken = (&mut self.inner).take(most.min(64 << 10) as u64);
+        Pin::new(&mut taken).poll_read(cx, buf)
     }
 }
 
@@ -136,7 +133,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::time::Duration;
 
-    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::io::AsyncWriteExt;
 
     use super::*;
     use crate::stream;

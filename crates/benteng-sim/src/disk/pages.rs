@@ -27,15 +27,15 @@ impl Pages {
 
     pub(super) fn read(&self, offset: u64, n: usize) -> Vec<u8> {
         let left = usize::try_from(self.len.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let mut out = vec![0; n.min(left)];
-        let mut done = 0;
-        while done < out.len() {
-            let (page, at) = place(offset + done as u64);
-            let piece = (PAGE as usize - at).min(out.len() - done);
-            if let Some(bytes) = self.pages.get(&page) {
-                out[done..done + piece].copy_from_slice(&bytes[at..at + piece]);
+        let n = n.min(left);
+        let mut out = Vec::with_capacity(n);
+        while out.len() < n {
+            let (page, at) = place(offset + out.len() as u64);
+            let piece = (PAGE as usize - at).min(n - out.len());
+            match self.pages.get(&page) {
+                Some(bytes) => out.extend_from_slice(&bytes[at..at + piece]),
+                None => out.resize(out.len() + piece, 0),
             }
-            done += piece;
         }
         out
     }
