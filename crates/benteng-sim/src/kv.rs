@@ -3,6 +3,7 @@
 
 mod open; // what the software of one boot sees
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,6 +16,11 @@ use rand::Rng;
 use self::open::OpenKv;
 use crate::disk::Errno;
 use crate::random::{SimRng, below, coin, draw, stream};
+
+thread_local! {
+    /// Rows that were asked for or visited since the task that runs was woken.
+    pub(crate) static ROWS_READ: Cell<u64> = const { Cell::new(0) };
+}
 
 /// Values of a key by the batch that wrote them, ascending; `None` is a removal.
 type Versions = Vec<(u64, Option<Bytes>)>;

@@ -1,11 +1,13 @@
 //! Scripted scenarios: histories that random faults seldom or never make, one for each "else" of the rules.
 //! Each is named for its rule and says which planted bugs it must catch.
 
+mod behind; // S4, S5, I7: a member that is far behind
 mod commands; // C: what comes twice, late, past its deadline; clocks
 mod device; // I4: what rots beneath the page cache, and sectors that cannot be read
 mod honest; // I: copies, conditions, damage; K: nonces
 mod journal; // J: torn tails, damage, failed syncs, recycling
 mod lake; // L: commits of tables, and files that go
+mod large; // I7: more rows than a task may read in one go
 mod members; // S8, O2: nodes that come and go, and who acts in their names
 mod mending; // S6: states that rot, on several nodes at once
 mod nth; // J6, O6: the N-th operation fails, for every N
@@ -62,6 +64,7 @@ pub fn all() -> Vec<Scenario> {
         journal::ALL,
         raft::ALL,
         snapshots::ALL,
+        behind::ALL,
         commands::ALL,
         objects::ALL,
         honest::ALL,
@@ -75,9 +78,9 @@ pub fn all() -> Vec<Scenario> {
     all.into_iter().flatten().copied().collect()
 }
 
-/// Those in which the N-th operation of a device fails, for every N: too long to be played with the others.
-pub fn nth_failures() -> Vec<Scenario> {
-    nth::ALL.to_vec()
+/// Those that are too long to be played with the others: the N-th operation fails, for every N; thousands of objects.
+pub fn long() -> Vec<Scenario> {
+    [nth::ALL, large::ALL].concat()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //! another as it is told.
 
 use std::future::Future;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use benteng_host::Host;
 use benteng_meta::ids::NodeId;
 use benteng_meta::{Command, query};
 use benteng_objects::Node;
+use futures::StreamExt;
 use turmoil::{SentRef, Sim};
 
 use crate::door::{Ask, Say};
@@ -244,6 +246,27 @@ impl Stage {
             self.ms(250)?;
         }
         broken!("{key} cannot be written through node {node}: {said:?}")
+    }
+
+    /// Asks `node` many things, some dozens at once; each must be done.
+    pub(crate) fn ask_many(&mut self, node: u64, asks: Vec<Ask>) -> Played {
+        let host = self.client()?;
+        let ask = move |ask| {
+            let host = host.clone();
+            async move { door::question(&host, name(node), ask).await }
+        };
+        let said: Vec<_> = self.run(futures::stream::iter(asks).map(ask).buffer_unordered(48).collect())?;
+        let failed = |said: &Option<Say>| {
+            matches!(said, None | Some(Say::Failed(_) | Say::Unknown(_) | Say::Wrong(_)))
+        };
+        said.into_iter().find(failed).map_or(Ok(()), |said| Err(format!("node {node} said {said:?}")))
+    }
+
+    /// Writes the keys `banyak-<number>` through `node`.
+    pub(crate) fn put_many(&mut self, node: u64, numbers: Range<u64>, len: usize) -> Played {
+        let put =
+            |n| Ask::Put { key: format!("banyak-{n}"), value: n, len, create: false, tag: None, pause: 0 };
+        self.ask_many(node, numbers.map(put).collect())
     }
 
     /// Reads through `node`; it must hold `value`.

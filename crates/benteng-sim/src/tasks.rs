@@ -1,6 +1,7 @@
 //! Tasks of a simulated host: on its own tokio runtime (turmoil makes one per boot),
 //! behind its gate. Threads do not exist: a computation runs where it is asked for.
 
+use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -8,24 +9,45 @@ use benteng_host::{Fut, Task, TaskFailed, Tasks};
 use futures::FutureExt;
 
 use crate::Gate;
+use crate::kv::ROWS_READ;
 
 /// Spawns on the runtime of the host that calls.
 #[derive(Clone)]
 pub struct SimTasks {
     gate: Arc<Gate>,
     panicked: Arc<Mutex<Vec<&'static str>>>,
+    stretches: Arc<Mutex<BTreeMap<&'static str, u64>>>,
 }
 
 impl SimTasks {
     /// Tasks behind `gate`.
     pub fn new(gate: Arc<Gate>) -> SimTasks {
-        SimTasks { gate, panicked: Arc::default() }
+        SimTasks { gate, panicked: Arc::default(), stretches: Arc::default() }
     }
 
     /// Names of the tasks and computations that panicked so far: verdicts of the run, even
     /// where an owner carries on.
     pub fn panicked(&self) -> Vec<&'static str> {
         self.panicked.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The most rows that a task of this name has read without letting another one run, in any boot.
+    pub(crate) fn longest_stretch(&self, name: &str) -> u64 {
+        self.stretches.lock().unwrap_or_else(PoisonError::into_inner).get(name).copied().unwrap_or(0)
+    }
+
+    fn counting(&self, name: &'static str, mut future: Fut<()>) -> impl Future<Output = ()> + use<> {
+        let stretches = self.stretches.clone();
+        std::future::poll_fn(move |cx| {
+            ROWS_READ.set(0);
+            let polled = future.as_mut().poll(cx);
+            if let rows @ 1.. = ROWS_READ.get() {
+                let mut stretches = stretches.lock().unwrap_or_else(PoisonError::into_inner);
+                let longest = stretches.entry(name).or_default();
+                *longest = rows.max(*longest);
+            }
+            polled
+        })
     }
 
     pub(crate) fn record(&self, name: &'static str) -> TaskFailed {
@@ -44,7 +66,7 @@ impl Drop for AbortOnDrop {
 
 impl Tasks for SimTasks {
     fn spawn(&self, name: &'static str, future: Fut<()>) -> Task {
-        let tasks = self.clone();
+        let (tasks, future) = (self.clone(), self.counting(name, future));
         // Caught here: a panic that reached turmoil would end the whole run.
         let run =
             async move { AssertUnwindSafe(future).catch_unwind().await.map_err(|_| tasks.record(name)) };

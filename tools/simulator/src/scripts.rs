@@ -17,7 +17,7 @@ pub(crate) const HANG: Duration = Duration::from_secs(240);
 
 /// The scenario of that name.
 pub(crate) fn named(name: &str) -> Result<Scenario> {
-    match scenario::all().into_iter().find(|scenario| scenario.name == name) {
+    match scenario::all().into_iter().chain(scenario::long()).find(|scenario| scenario.name == name) {
         Some(scenario) => Ok(scenario),
         None => bail!("there is no scenario {name}; `tools/sim --scenarios` names all"),
     }

@@ -7,7 +7,7 @@ use benteng_host::{Batch, Error, Fut, Kv, KvView, Result, Verified, Visit};
 use bytes::Bytes;
 use rand::Rng;
 
-use super::{Bounds, KvCall, Shared, SimKv, Versions, range};
+use super::{Bounds, KvCall, ROWS_READ, Shared, SimKv, Versions, range};
 use crate::disk::Errno;
 
 /// Pairs that a scan takes under the lock at a time; its visitor runs outside of it.
@@ -93,6 +93,7 @@ impl View {
                 Some(key) => self.step((Bound::Excluded(key), upper), back)?,
             };
             for (key, value) in &pairs {
+                ROWS_READ.set(ROWS_READ.get() + 1);
                 if visit(key, value).is_break() {
                     return Ok(());
                 }
@@ -112,6 +113,7 @@ impl KvView for View {
             return Err(stale("read store"));
         }
         state.made(KvCall::Read, "read store")?;
+        ROWS_READ.set(ROWS_READ.get() + 1);
         Ok(state.map.get(key).and_then(|versions| self.value(versions)))
     }
 
