@@ -149,13 +149,18 @@ class Cluster:
 
     def add(self, replaces=None):
         """Lets one more node in and starts it; returns its number."""
+        node = self.join(replaces)
+        self.start(node)
+        return node
+
+    def join(self, replaces=None):
+        """Lets one more node in; returns its number."""
         node, through = self.configure(), self.nodes[0]
         words = ["node", "add", "--output", "json"] + (["--replace", str(self.ids[replaces])] if replaces else [])
         token = json.loads(self.cli(through, *words))["token"]
         join = [self.binary, "join", "--config", self.dir / f"node-{node}.toml", "--site",
                 self.env[f"BENTENG_NODE_{through}_HTTP_URL"], "--token", token, *self.ca(through)]
         run(*self.within(node), *join)
-        self.start(node)
         formation = json.loads((self.dir / f"node-{node}" / "node.json").read_text())
         self.ids[node] = formation["node"]
         return node
@@ -166,13 +171,17 @@ class Cluster:
     def ca(self, node):
         return ["--ca", str(self.dir / f"node-{node}" / "ca.pem")] if self.network else []
 
+    def launch(self, node):
+        """Starts a node's process."""
+        log = open(self.dir / f"node-{node}.log", "ab")
+        self.processes[node] = subprocess.Popen(
+            [*self.within(node), self.binary, "server", "--config", self.dir / f"node-{node}.toml"],
+            stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
     def start(self, *nodes):
         """Starts nodes side by side and waits until each serves."""
         for node in nodes:
-            log = open(self.dir / f"node-{node}.log", "ab")
-            self.processes[node] = subprocess.Popen(
-                [*self.within(node), self.binary, "server", "--config", self.dir / f"node-{node}.toml"],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+            self.launch(node)
         for node in nodes:
             self.wait(f"node {node} serves", READY_MAX, lambda: self.serves(node), node)
 
