@@ -2,13 +2,14 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, Range, RangeBounds};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
 use benteng_host::{Host, Task, witness};
 use benteng_journal::{Journal, Opened, Options, Pending, Release, Replay, SegmentCipher};
+use futures::{Stream, TryStreamExt, stream};
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
@@ -216,6 +217,24 @@ impl LogStore {
         self.shared.journal.release(Release::Before(segment)).await.map_err(failed)
     }
 
+    /// The part of `range` that stands in the log.
+    fn held_of(&self, range: &impl RangeBounds<u64>) -> Range<u64> {
+        let start = match range.start_bound() {
+            Bound::Included(n) => *n,
+            Bound::Excluded(n) => n + 1,
+            Bound::Unbounded => self.index().first().unwrap_or(0),
+        };
+        let last = self.index().last().map_or(0, |last| last.index + 1);
+        let end = match range.end_bound() {
+            Bound::Included(n) => n + 1,
+            Bound::Excluded(n) => *n,
+            Bound::Unbounded => u64::MAX,
+        };
+        // What lies before the first entry was purged, or never was: openraft asks for it at times.
+        let first = self.index().first().unwrap_or(last);
+        start.max(first)..end.min(last)
+    }
+
     async fn read_entry(&self, index: u64) -> io::Result<Option<Entry>> {
         let (id, place) = {
             let log = self.index();
@@ -299,25 +318,32 @@ impl RaftLogReader<Types> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, io::Error> {
-        let start = match range.start_bound() {
-            Bound::Included(n) => *n,
-            Bound::Excluded(n) => n + 1,
-            Bound::Unbounded => self.index().first().unwrap_or(0),
-        };
-        let last = self.index().last().map_or(0, |last| last.index + 1);
-        let end = match range.end_bound() {
-            Bound::Included(n) => n + 1,
-            Bound::Excluded(n) => *n,
-            Bound::Unbounded => u64::MAX,
-        };
         let mut entries = Vec::new();
-        // What lies before the first entry was purged, or never was: openraft asks for it at times.
-        let first = self.index().first().unwrap_or(last);
-        for index in start.max(first)..end.min(last) {
+        for index in self.held_of(&range) {
             let Some(entry) = self.read_entry(index).await? else { break };
             entries.push(entry);
         }
         Ok(entries)
+    }
+
+    /// What is to be applied, piece by piece. Raft's own way reads all of it first, and a node that catches up may have
+    /// gigabytes (I7).
+    async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + Send>(
+        &mut self,
+        range: RB,
+    ) -> impl Stream<Item = io::Result<Entry>> + Send {
+        let Range { start, end } = self.held_of(&range);
+        let pieces = stream::try_unfold((self.clone(), start), move |(mut log, next)| async move {
+            let piece = log.limited_get_log_entries(next, end).await?;
+            match piece.last().map(|last| last.log_id.index) {
+                Some(last) => Ok(Some((stream::iter(piece.into_iter().map(Ok)), (log, last + 1)))),
+                None if next < end => {
+                    Err(failed(format!("entry {next} has left the log before it was applied")))
+                }
+                None => Ok(None),
+            }
+        });
+        pieces.try_flatten()
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -11,10 +11,11 @@ use benteng_host::Host;
 use benteng_host::real::{self, RocksKv, RocksOptions};
 use benteng_keys::{RecordKeys, RootKey};
 use benteng_meta::ids::*;
-use futures::Stream;
+use futures::{Stream, TryStreamExt};
 use openraft::StorageError;
 use openraft::storage::{
-    EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine,
+    EntryResponder, IOFlushed, LogState, RaftLogReader, RaftLogStorage, RaftLogStorageExt,
+    RaftSnapshotBuilder, RaftStateMachine,
 };
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::SnapshotOf;
@@ -220,4 +221,24 @@ async fn openrafts_suite_passes_on_the_real_store() {
 #[tokio::test]
 async fn openrafts_suite_passes_with_a_reopening_between_every_two_calls() {
     Suite::test_all(Reopened).await.expect("openraft's storage suite, reopened");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i7_entries_are_read_as_they_are_applied() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let place = Place::new(dir.path());
+    let _registration = runtime::register(place.host.clone());
+    let mut log = place.log().await;
+    let id = |index| LogId::from(crate::wire::WireLogId { term: 1, index });
+    let proposal = Proposal { stamp: SiteTime(0), envelope: vec![7; 400_000].into() };
+    let entry = |index| Entry { log_id: id(index), payload: EntryPayload::Normal(proposal.clone()) };
+    log.blocking_append(Vec::from_iter((0..12).map(entry))).await.expect("appends");
+    let mut reader = log.clone();
+    let read: Vec<Entry> = reader.entries_stream(1..11).await.try_collect().await.expect("reads");
+    assert!(read.iter().map(|entry| entry.log_id).eq((1..11).map(id)));
+
+    let mut entries = Box::pin(reader.entries_stream(0..12).await);
+    entries.try_next().await.expect("reads");
+    log.truncate_after(Some(id(8))).await.expect("cuts");
+    assert!(entries.try_collect::<Vec<_>>().await.is_err(), "the last ones were in memory already");
 }
