@@ -103,6 +103,9 @@ impl Gateway {
     }
 
     async fn begin(&self, group: &Group, floors: &Floors) -> Result<()> {
+        // The leader would take the command from a replica that is hours behind; that one would say that it is ready, and
+        // refuse every read.
+        drop(group.read().await?);
         let answer = group.propose(Command::StartGateway { node: self.me }, None).await?;
         let Answer::Gateway(incarnation, began) = answer else {
             return Err(Error::Unavailable { why: format!("StartGateway answered {answer:?}") });

@@ -95,6 +95,9 @@ fn a_snapshot_outlasts_its_connections(stage: &mut Stage) -> Played {
         if pulled > 7 || stage.sim.elapsed() > Duration::from_secs(120) {
             broken!("S5: {pulled} pages were pulled of a snapshot of 7, and it is not installed");
         }
+        if stage.node(one)?.ready().is_ok() {
+            broken!("a node says that it is ready while it pulls its state");
+        }
         stage.ms(1500)?;
         gate.pause();
         stage.ms(700)?;
