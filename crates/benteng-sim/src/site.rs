@@ -247,7 +247,8 @@ async fn boot(
     node: u64,
 ) -> Result<(), String> {
     shared.running.lock().unwrap_or_else(PoisonError::into_inner).remove(&node);
-    let peers = (1..=MACHINES).filter(|n| *n != node).map(|n| (NodeId(n), address(n))).collect();
+    // Nobody is told of the machine that stands by: who is away while it joins has never heard of it.
+    let peers = (1..MACHINES).filter(|n| *n != node).map(|n| (NodeId(n), address(n))).collect();
     let secure = Arc::new(PlainHello::new(NodeId(node)));
     let dir = PathBuf::from("/data");
     let listen = format!("0.0.0.0:{RPC}");
