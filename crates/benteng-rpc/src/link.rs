@@ -105,7 +105,7 @@ struct Call {
     _place: OwnedSemaphorePermit,
 }
 
-/// A call under way: gives up its place among the pending when dropped.
+/// A call under way: when it is dropped it gives up its place, and is not written if it has not been.
 pub(crate) struct Pending {
     link: Arc<Link>,
     pub(crate) id: u64,
@@ -126,7 +126,11 @@ impl Pending {
 
 impl Drop for Pending {
     fn drop(&mut self) {
-        self.link.state().calls.remove(&self.id);
+        let mut state = self.link.state();
+        // Its place is free now: behind a slow link such requests would pile up without a bound (I7).
+        if state.calls.remove(&self.id).is_some() {
+            state.queue.retain(|(id, message)| *id != self.id || !matches!(message, Message::Request(_)));
+        }
     }
 }
 

@@ -271,3 +271,20 @@ async fn a_peer_that_accepts_and_closes_is_not_dialled_in_a_loop() {
     assert!(matches!(result, Err(Error::Unreachable { .. } | Error::Closed { .. })), "{result:?}");
     assert!(pair.net.connects() <= 3);
 }
+
+/// Found by reading: a call that was given up freed its place and left its chunk in the queue, without a bound.
+#[tokio::test]
+async fn i7_a_call_that_is_given_up_before_it_is_written_takes_its_bytes_along() {
+    let pair = Pair::new(limits()).await;
+    pair.echo().await.unwrap();
+    let body = Bytes::from(vec![0; 1 << 20]);
+    let request = Request { parts: vec![body.clone()], ..ask(method::ECHO, &[]) };
+    let mut given_up = Box::pin(pair.me.call(PEER, Lane::Unary, request, SOON));
+    let mut behind_it = Box::pin(pair.echo());
+    assert!(futures::poll!(&mut given_up).is_pending() && futures::poll!(&mut behind_it).is_pending());
+    assert!(!body.is_unique());
+    drop(given_up);
+    assert!(body.is_unique());
+    behind_it.await.unwrap();
+    assert_eq!(pair.net.connects(), 1);
+}
