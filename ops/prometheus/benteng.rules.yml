@@ -102,6 +102,23 @@ groups:
         annotations:
           summary: "One fsync in a hundred takes longer than {{ $value }} s on {{ $labels.instance }}"
           runbook: ops/runbooks/slow-disk.md
+      - alert: BentengDiskHangs
+        expr: >-
+          benteng_disk_hung_seconds > 30
+        labels:
+          severity: critical
+        annotations:
+          summary: "A write has waited for {{ $value }} s for the disk of {{ $labels.instance }}"
+          runbook: ops/runbooks/slow-disk.md
+      - alert: BentengNodeStraggles
+        expr: >-
+          sum by (job, holder, work) (rate(benteng_objects_stragglers_passed_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.holder }} is so much slower than the others that {{ $labels.work }} go around it"
+          runbook: ops/runbooks/slow-disk.md
       - alert: BentengLogGrows
         expr: >-
           benteng_raft_last_log_index - benteng_raft_purged_log_index > 500000

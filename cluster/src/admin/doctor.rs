@@ -218,6 +218,11 @@ pub(super) fn damaged_state(node: NodeId) -> Finding {
 fn disk(node: &NodeStatus) -> Option<Finding> {
     let disk = node.disk?;
     let check = format!("disk of {}", node.name);
+    if let Some(seconds) = disk.hung_seconds {
+        let message = format!("it hangs: a write has waited for {}", duration(seconds));
+        let advice = "look at device and controller (dmesg, smartctl); the node goes on by itself with its disk, else replace it";
+        return Some(finding(Level::Problem, &check, message, advice));
+    }
     let percent = u128::from(disk.free_bytes) * 100 / u128::from(disk.total_bytes.max(1));
     let message = format!("{percent} % is free");
     Some(if percent < u128::from(RESERVE_PERCENT) {
@@ -256,6 +261,7 @@ mod tests {
                 chunks: 0,
                 chunk_bytes: 0,
                 quarantined: 0,
+                hung_seconds: None,
             }),
             lag: None,
             clock_off_seconds: Some(0),
@@ -332,6 +338,10 @@ mod tests {
         check(
             |s| s.nodes[2].disk.as_mut().expect("set above").free_bytes = 10,
             Some(("disk of n3", Level::Warning)),
+        );
+        check(
+            |s| s.nodes[2].disk.as_mut().expect("set above").hung_seconds = Some(9),
+            Some(("disk of n3", Level::Problem)),
         );
         check(|s| s.nodes[1].clock_off_seconds = Some(-3600), Some(("clocks", Level::Warning)));
         check(|s| s.nodes[1].clock_off_seconds = Some(370_000_000), Some(("clocks", Level::Problem)));

@@ -173,6 +173,11 @@ impl Store {
         self.identity.id
     }
 
+    /// For how long a write has waited for the device, if that hangs ([`Journal::hung`]).
+    pub fn hung(&self) -> Option<Duration> {
+        self.journal.hung(self.clock.now())
+    }
+
     /// Appends one chunk; returns once it is on disk and can be read.
     ///
     /// Every frame is held against its checksum before the write (I4). The same id again with equal

@@ -283,6 +283,7 @@ impl Group {
             host.tasks.spawn("raft leadership", Box::pin(read::run_leader(weak.clone(), asking))),
             host.tasks.spawn("raft snapshots", Box::pin(install::run(weak.clone(), offered))),
             host.tasks.spawn("raft upkeep", Box::pin(upkeep::run(weak.clone()))),
+            host.tasks.spawn("raft resignation", Box::pin(crate::resign::run(weak.clone()))),
             host.tasks.spawn("state mender", Box::pin(mend::run(weak.clone(), options))),
             host.tasks.spawn("site clock", Box::pin(upkeep::keep_time(weak))),
         ];
@@ -454,6 +455,11 @@ impl Group {
         let state = metrics.borrow_watched().running_state.clone();
         let failure = state.err().filter(|_| !self.inner.state.damage().has_halted());
         failure.map(|e| format!("raft has stopped: {e}; start the node anew"))
+    }
+
+    /// For how long a write of the log has waited for the device, if that hangs.
+    pub fn hung(&self) -> Option<Duration> {
+        self.inner.log.hung(self.inner.host.clock.now())
     }
 
     /// Whether anything was ever written to the group's log here.

@@ -29,6 +29,7 @@ mod network; // openraft's network on our transport
 mod notices; // what is committed goes with the next entries
 mod propose; // commands on their way to the log
 mod read; // ReadIndex rounds
+mod resign; // a leader that holds the group up gives way
 mod restore; // a lost state comes from a peer before Raft starts (S5)
 mod rounds; // the leader's: commands of all gateways, written together
 mod runtime; // openraft's runtime on the host's seams

@@ -91,6 +91,12 @@ bugs! {
     PurgedBehindTransfer = "S4",
     /// The state is flushed for each snapshot that is offered, also to a node that is down.
     FlushForEachOffer = "S4",
+    /// A leader whose disk hangs stays in office.
+    HungLeaderStays = "S2",
+    /// Every request waits for a holder that is always late.
+    StragglersAwaited = "I7",
+    /// The last copy is left to repair after a fixed time, also if all holders are slow.
+    HedgedUnderLoad = "I1",
     /// A transfer of a snapshot ends with the connection on which it was offered.
     TransferBeginsAnew = "S5",
     /// A received snapshot is written over the rows in use.

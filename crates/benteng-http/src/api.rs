@@ -145,6 +145,9 @@ pub struct DiskStatus {
     pub chunk_bytes: u64,
     /// Damaged chunks that are kept apart.
     pub quarantined: u64,
+    /// For how long a write has waited for the disk, if that hangs.
+    #[serde(default)]
+    pub hung_seconds: Option<u64>,
 }
 
 /// A node was removed.

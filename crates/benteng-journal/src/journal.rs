@@ -7,9 +7,10 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Buffer, Host, Source, Task};
+use benteng_host::{Buffer, Host, Mono, Source, Task};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -377,6 +378,11 @@ impl Journal {
     /// Whether the writer waits for room on the device (J6).
     pub fn stalled(&self) -> bool {
         self.stats.stalled()
+    }
+
+    /// For how long the writer has waited for the device by `now`, if that is 5 s or more. To wait for room does not count.
+    pub fn hung(&self, now: Mono) -> Option<Duration> {
+        self.stats.hung(now)
     }
 
     /// What has been done since `open`.

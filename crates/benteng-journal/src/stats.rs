@@ -2,6 +2,13 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use benteng_host::Mono;
+
+/// A device that takes so long for one step hangs: whoever asked has given up (design §2).
+const HANGS: Duration = Duration::from_secs(5);
 
 /// What a journal has done since it was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -31,6 +38,8 @@ pub(crate) struct Stats {
     rolls: Counted,
     released_damaged: Counted,
     stalled: AtomicBool,
+    /// When the writer began what it does now; `None`: it waits for requests.
+    step: Mutex<Option<Mono>>,
     sync_seconds: metrics::Histogram,
 }
 
@@ -74,6 +83,7 @@ impl Stats {
                 metrics::counter!("benteng_journal_released_damaged_total", "journal" => journal.clone()),
             ),
             stalled: AtomicBool::new(false),
+            step: Mutex::default(),
             sync_seconds: metrics::histogram!("benteng_journal_sync_seconds", "journal" => journal),
         }
     }
@@ -86,7 +96,7 @@ impl Stats {
         }
     }
 
-    pub(crate) fn synced(&self, took: std::time::Duration) {
+    pub(crate) fn synced(&self, took: Duration) {
         self.syncs.add(1);
         self.sync_seconds.record(took.as_secs_f64());
     }
@@ -109,6 +119,15 @@ impl Stats {
 
     pub(crate) fn stalled(&self) -> bool {
         self.stalled.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_step(&self, began: Option<Mono>) {
+        *self.step.lock().unwrap_or_else(PoisonError::into_inner) = began;
+    }
+
+    pub(crate) fn hung(&self, now: Mono) -> Option<Duration> {
+        let began = *self.step.lock().unwrap_or_else(PoisonError::into_inner);
+        began.map(|at| now.since(at)).filter(|waited| *waited >= HANGS)
     }
 
     pub(crate) fn counters(&self) -> Counters {

@@ -121,6 +121,7 @@ impl Writer {
     /// Runs until closed.
     pub(crate) async fn run(mut self) {
         loop {
+            self.begin_step();
             self.take_requests();
             if !self.work.releases.is_empty() {
                 self.release().await;
@@ -139,9 +140,14 @@ impl Writer {
                 return self.close().await;
             } else if let Wake::ClaimDue = self.wait().await {
                 probe("journal_idle_claim");
+                self.begin_step();
                 self.claim().await;
             }
         }
+    }
+
+    fn begin_step(&self) {
+        self.stats.set_step(Some(self.ground.host.clock.now()));
     }
 
     fn take(&mut self, request: Request) {
@@ -163,6 +169,7 @@ impl Writer {
     }
 
     async fn wait(&mut self) -> Wake {
+        self.stats.set_step(None);
         let requests = &mut self.requests;
         let clock = &self.ground.host.clock;
         let mut alarm = self.work.claim_due.map(|at| clock.sleep_until(at));
@@ -291,6 +298,7 @@ impl Writer {
         self.stats.set_stalled(true);
         probe("journal_waits_for_room");
         sleep(&*self.ground.host.clock, *wait).await;
+        self.begin_step();
         *wait = (*wait * 2).min(STALL_MAX);
     }
 

@@ -7,13 +7,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use benteng_consensus::Group;
-use benteng_host::{Buffer, Clock, Mono};
+use benteng_host::{Buffer, Clock, Mono, sleep};
 use benteng_keys::{FRAME_CIPHER, Sealed, frame_crcs_match};
 use benteng_meta::Revision;
 use benteng_meta::codec;
 use benteng_meta::codec::Versioned;
 use benteng_meta::ids::*;
-use benteng_rpc::{Lane, Request, Rpc};
+use benteng_rpc::{Lane, Reply, Request, Rpc};
 use bytes::Bytes;
 
 use crate::compare::Digest;
@@ -23,6 +23,8 @@ use crate::wire::{self, Members, Report, Vitals, method, refused};
 
 /// A node that refused a chunk for want of room is not asked again for so long, unless it is needed.
 const FULL_FOR: Duration = Duration::from_secs(2);
+/// Pause before an inquiry that has lost its connection is made again.
+const ASK_AGAIN: Duration = Duration::from_millis(50);
 
 /// A chunk as it is stored: ciphertext, its checksums, who wrote it. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -224,7 +226,8 @@ impl Copies {
         let nothing = wire::Stat { ids: Vec::new() };
         let parts = self.call(node, method::REPORT, &nothing, Vec::new(), deadline).await?;
         let vitals = parts.get(1).and_then(|part| codec::decode(part).ok());
-        Ok((answer(node, &parts)?, vitals))
+        let hung_seconds = parts.get(3).and_then(|part| codec::decode::<wire::Hung>(part).ok()?.0);
+        Ok((answer(node, &parts)?, vitals.map(|vitals| Vitals { hung_seconds, ..vitals })))
     }
 
     /// Which commands another node knows.
@@ -318,7 +321,12 @@ impl Copies {
         bytes.insert(0, codec::encode(message));
         let epoch = self.epoch.load(Ordering::Relaxed);
         let request = Request { method, group: GroupId::MAIN, epoch, parts: bytes };
-        match self.rpc.call(node, Lane::Chunks, request, deadline).await {
+        let answered = if method::is_inquiry(method) {
+            Box::pin(self.inquire(node, request, deadline)).await
+        } else {
+            self.rpc.call(node, Lane::Chunks, request, deadline).await
+        };
+        match answered {
             Ok(reply) => Ok(reply.parts),
             Err(benteng_rpc::Error::Refused { code, message, .. }) => Err(match code {
                 refused::MISSING => CopyError::Missing,
@@ -329,6 +337,25 @@ impl Copies {
                 _ => CopyError::Failed(format!("node {node}: {message}")),
             }),
             Err(e) => Err(CopyError::Failed(e.to_string())),
+        }
+    }
+
+    /// Beside the chunks: behind a second's worth of them it would be late, and cost them their connection. This one may
+    /// go with a late heartbeat, so it is asked again.
+    async fn inquire(
+        &self,
+        node: NodeId,
+        request: Request,
+        deadline: Duration,
+    ) -> benteng_rpc::Result<Reply> {
+        let until = self.clock.now() + deadline;
+        loop {
+            match self.rpc.call(node, Lane::Unary, request.clone(), until.since(self.clock.now())).await {
+                Err(benteng_rpc::Error::Closed { .. }) if self.clock.now() + 2 * ASK_AGAIN < until => {
+                    sleep(&*self.clock, ASK_AGAIN).await;
+                }
+                answered => return answered,
+            }
         }
     }
 }

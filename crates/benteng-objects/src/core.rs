@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use benteng_consensus::Group;
 use benteng_host::{Host, Neighbours};
@@ -20,6 +21,7 @@ use crate::places::Places;
 use crate::progress::Progress;
 use crate::scrub::Scrubbing;
 use crate::spool::Spools;
+use crate::stragglers::Stragglers;
 use crate::strays::Strays;
 use crate::wire::{Report, Vitals};
 
@@ -29,6 +31,8 @@ pub(crate) struct Core {
     pub(crate) host: Host,
     pub(crate) group: Group,
     pub(crate) copies: Copies,
+    pub(crate) slow_writers: Stragglers,
+    pub(crate) slow_readers: Stragglers,
     pub(crate) keys: Keys,
     pub(crate) blob_ids: Neighbours,
     pub(crate) gateway: Gateway,
@@ -62,10 +66,24 @@ impl Core {
         self.floors.hold(|| self.group.applied())
     }
 
-    /// How this node's clock and certificates are.
+    /// For how long a write has waited for this node's disk, if that hangs.
+    pub(crate) fn hung(&self) -> Option<Duration> {
+        self.group.hung().max(self.copies.disk().hung())
+    }
+
+    /// Whether `node` should be among the first that are asked for a chunk.
+    pub(crate) fn reads_well(&self, node: NodeId) -> bool {
+        self.copies.up(node) && self.slow_readers.admit(node, self.host.clock.now())
+    }
+
+    /// How this node's clock, certificates and disk are.
     pub(crate) fn vitals(&self) -> Vitals {
         let end = self.certificates_end.load(Ordering::Relaxed);
-        Vitals { clock_off: self.group.clock_off(), certificates_end: (end != i64::MAX).then_some(end) }
+        Vitals {
+            clock_off: self.group.clock_off(),
+            certificates_end: (end != i64::MAX).then_some(end),
+            hung_seconds: self.hung().map(|waited| waited.as_secs()),
+        }
     }
 
     /// How this node's store and loops are.

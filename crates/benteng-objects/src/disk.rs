@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use benteng_chunks::{Mark, NewChunk, Store};
 use benteng_host::Buffer;
@@ -64,8 +65,17 @@ impl Disk {
         self.0.id()
     }
 
+    /// For how long a write has waited for the device, if that hangs.
+    pub(crate) fn hung(&self) -> Option<Duration> {
+        self.0.hung()
+    }
+
     /// Keeps a chunk; returns once it is durable.
     pub(crate) async fn append(&self, chunk: Chunk) -> Result<(), CopyError> {
+        // It would stay in memory when its writer has long gone (I7).
+        if self.hung().is_some() {
+            return Err(CopyError::Failed("the disk hangs".to_owned()));
+        }
         let id = chunk.id;
         self.0.append(new(chunk)).await.map_err(|e| said(id, e))
     }

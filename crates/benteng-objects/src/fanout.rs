@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use benteng_host::{probe, sleep};
+use benteng_host::planted::{Bug, planted};
+use benteng_host::{Mono, probe, sleep};
 use benteng_meta::ids::*;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -16,6 +17,8 @@ use crate::{Error, Result};
 
 /// Pause before a copy that failed is tried again, as long as the minimum is not reached.
 const RETRY: Duration = Duration::from_millis(100);
+/// Without the minimum for so long, those that were passed over are asked after all.
+const RESERVE_AFTER: Duration = Duration::from_secs(1);
 
 /// Durable copies of one chunk: on which node, on which disks.
 pub(crate) type Durable = BTreeMap<NodeId, StoreId>;
@@ -23,14 +26,13 @@ pub(crate) type Durable = BTreeMap<NodeId, StoreId>;
 /// Writes `chunk` to the nodes of its placement group that do not hold it yet.
 ///
 /// Takes what is durable already, returns that and what was added. Complete when all copies
-/// are durable; with the minimum after `hedge`, or at once if the rest is known to be down.
+/// are durable; with the minimum at [`hedge`], or at once if the rest is known to be down or to straggle.
 /// Errors: `Full`, `Unavailable` if the minimum is not reached within the deadline.
 /// Cancellation: copies may exist.
 pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) -> Result<Durable> {
     let clock = &*core.host.clock;
-    let mut hedge = sleep(clock, core.limits.hedge);
-    let mut deadline = sleep(clock, core.limits.copy_deadline);
-    let mut hedged = false;
+    let began = clock.now();
+    let deadline = began + core.limits.copy_deadline;
     let mut said: BTreeMap<NodeId, CopyError> = BTreeMap::new();
     loop {
         // Asked anew in each round: the placement may have moved under a slow write.
@@ -40,45 +42,72 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
         drop(view);
         let held = |durable: &Durable| durable.keys().filter(|node| wanted.contains(node)).count();
         let lacking = wanted.iter().copied().filter(|node| !durable.contains_key(node));
-        let (up, down): (Vec<NodeId>, Vec<NodeId>) = lacking.partition(|node| core.copies.takes(*node));
-        let short_without_the_down = held(&durable) + up.len() < layout.copies_min;
-        let ask = up.into_iter().chain(down.into_iter().filter(|_| short_without_the_down));
-        let mut pending: FuturesUnordered<_> = ask
-            .map(|node| {
-                let put = core.copies.put(node, chunk.clone(), core.limits.copy_deadline);
-                async move { (node, put.await) }
-            })
-            .collect();
-        while !pending.is_empty() {
-            let enough = held(&durable) >= layout.copies_min;
-            if hedged && enough {
-                probe("hedge_won");
-                metrics::counter!("benteng_objects_hedged_writes_total").increment(1);
-                return Ok(durable);
+        let takes = |node: &NodeId| core.copies.takes(*node) && core.slow_writers.admit(*node, clock.now());
+        let (mut asked, mut reserve): (Vec<NodeId>, Vec<NodeId>) = lacking.partition(takes);
+        let put = |node| async move {
+            (node, core.copies.put(node, chunk.clone(), core.limits.copy_deadline).await)
+        };
+        let mut pending: FuturesUnordered<_> = asked.iter().copied().map(put).collect();
+        let (mut hedged_at, mut overdue) = (None, false);
+        loop {
+            let mut until = deadline;
+            if held(&durable) >= layout.copies_min {
+                until = *hedged_at.get_or_insert_with(|| if overdue { began } else { hedge(core, began) });
+            } else if overdue || held(&durable) + asked.len() < layout.copies_min {
+                pending.extend(reserve.iter().copied().map(put));
+                asked.append(&mut reserve);
+            } else if !reserve.is_empty() {
+                until = began + RESERVE_AFTER;
             }
-            tokio::select! {
+            let (node, result) = tokio::select! {
                 biased;
-                Some((node, result)) = pending.next() => match result {
-                    Ok(store) => { durable.insert(node, store); }
-                    Err(CopyError::Superseded) => {
-                        let why = "this gateway was started again elsewhere".to_owned();
-                        return Err(Error::Unavailable { why });
+                next = pending.next() => if let Some(done) = next { done } else { break },
+                () = clock.sleep_until(until.min(deadline)) => {
+                    if hedged_at.is_some() || until >= deadline {
+                        break;
                     }
-                    Err(e) => { said.insert(node, e); }
-                },
-                () = &mut hedge, if !hedged => hedged = true,
-                () = &mut deadline => return Err(too_few(chunk.id, held(&durable), layout.copies_min, &said)),
+                    overdue = true;
+                    continue;
+                }
+            };
+            asked.retain(|other| *other != node);
+            match result {
+                Ok(store) => {
+                    core.slow_writers.kept_up(node);
+                    durable.insert(node, store);
+                }
+                Err(CopyError::Superseded) => {
+                    let why = "this gateway was started again elsewhere".to_owned();
+                    return Err(Error::Unavailable { why });
+                }
+                Err(e) => drop(said.insert(node, e)),
             }
         }
-        if held(&durable) >= layout.copies_min {
+        if hedged_at.is_some() {
+            leave_behind(core, &asked, began);
             return Ok(durable);
         }
-        tokio::select! {
-            biased;
-            () = &mut deadline => return Err(too_few(chunk.id, held(&durable), layout.copies_min, &said)),
-            () = sleep(clock, RETRY) => {}
+        if clock.now() + RETRY >= deadline {
+            return Err(too_few(chunk.id, held(&durable), layout.copies_min, &said));
         }
+        sleep(clock, RETRY).await;
     }
+}
+
+/// Until when the last copies are waited for, now that the minimum is durable: as long again as that took. Where all are
+/// slow the site is overloaded, and to leave copies to repair would only add to its work (decision 0034).
+fn hedge(core: &Core, began: Mono) -> Mono {
+    let took =
+        if planted(Bug::HedgedUnderLoad) { Duration::ZERO } else { core.host.clock.now().since(began) };
+    began + core.limits.hedge.max(2 * took)
+}
+
+fn leave_behind(core: &Core, late: &[NodeId], began: Mono) {
+    if !late.is_empty() {
+        probe("hedge_won");
+        metrics::counter!("benteng_objects_hedged_writes_total").increment(1);
+    }
+    late.iter().for_each(|node| core.slow_writers.was_late(*node, began, core.host.clock.now()));
 }
 
 fn too_few(chunk: ChunkId, held: usize, wanted: usize, said: &BTreeMap<NodeId, CopyError>) -> Error {

@@ -10,6 +10,7 @@ use crate::core::Core;
 
 /// Sets them all. Errors: the local state cannot be read.
 pub(crate) fn set(core: &Core) -> Result<()> {
+    metrics::gauge!("benteng_disk_hung_seconds").set(core.hung().unwrap_or_default());
     let view = core.group.local()?;
     let short = query::clock(&*view)?.chunks_short;
     let moving = core.places.of(&*view)?.iter().filter(|(_, row)| row.target.is_some()).count();

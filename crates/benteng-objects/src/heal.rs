@@ -55,9 +55,13 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
     let damaged = disk.is_quarantined(chunk)?;
     // Last, its own: the page cache may have what the device has lost, or the device gives it after all.
     for node in sources(core, chunk)?.into_iter().chain(damaged.then_some(core.me)) {
+        let began = core.host.clock.now();
         let theirs = match core.copies.fetch(node, chunk, FETCH).await {
             Ok(theirs) => theirs,
             Err(e) => {
+                if core.host.clock.now().since(began) > core.limits.read_deadline {
+                    core.slow_readers.was_late(node, began, core.host.clock.now());
+                }
                 tracing::debug!(%chunk, node = node.0, error = %e, "a peer has no good copy either");
                 continue;
             }
@@ -181,7 +185,7 @@ pub(crate) fn to_mend(core: &Core) -> Vec<ChunkId> {
     damaged
 }
 
-/// Peers that may have a copy: holders first, then whoever else is up.
+/// Peers that may have a copy: holders first, then whoever else is up, stragglers last.
 fn sources(core: &Core, chunk: ChunkId) -> Result<Vec<NodeId>, CopyError> {
     let failed = |e: &dyn std::fmt::Display| CopyError::Failed(e.to_string());
     let view = core.group.local().map_err(|e| failed(&e))?;
@@ -190,6 +194,7 @@ fn sources(core: &Core, chunk: ChunkId) -> Result<Vec<NodeId>, CopyError> {
     let others: Vec<NodeId> = layout.nodes.keys().copied().filter(|node| !nodes.contains(node)).collect();
     nodes.extend(others);
     nodes.retain(|node| *node != core.me && core.copies.up(*node));
+    nodes.sort_by_cached_key(|node| !core.reads_well(*node));
     Ok(nodes)
 }
 

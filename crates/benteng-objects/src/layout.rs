@@ -33,17 +33,17 @@ impl Layout {
     }
 }
 
-/// Nodes to ask for a chunk, best first: this one, then those that are up; among equals the
+/// Nodes to ask for a chunk, best first: those that do `well`, this one before others; among equals the
 /// chunk's number decides, so that readers of a large object spread over its holders.
 pub(crate) fn order_for_reading(
     mut holders: Vec<NodeId>,
     chunk: ChunkId,
     me: NodeId,
-    up: impl Fn(NodeId) -> bool,
+    well: impl Fn(NodeId) -> bool,
 ) -> Vec<NodeId> {
     let spread = usize::try_from(chunk.sequence).unwrap_or(0) % holders.len().max(1);
     holders.rotate_left(spread);
-    holders.sort_by_key(|node| (*node != me, !up(*node)));
+    holders.sort_by_cached_key(|node| (!well(*node), *node != me));
     holders
 }
 
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readers_ask_themselves_first_then_those_that_are_up() {
+    fn readers_ask_themselves_first_and_last_who_does_not_do_well() {
         let chunk = |sequence| ChunkId {
             blob: BlobId::default(),
             part: PartNumber(1),
@@ -68,6 +68,7 @@ mod tests {
         };
         assert_eq!(order(0, 3, 9), [3, 1, 2]);
         assert_eq!(order(1, 3, 9), [3, 2, 1]);
+        assert_eq!(order(0, 1, 1), [2, 3, 1]);
         assert_eq!(order(0, 9, 1), [2, 3, 1]);
         assert_eq!(order_for_reading(vec![], chunk(7), NodeId(1), |_| true), vec![]);
     }

@@ -52,7 +52,7 @@ mod places; // who holds which group, read once
 mod progress; // what loops did, and how fast
 mod put; // PUT and COPY
 mod range; // ranges and read conditions
-mod read; // frames from the nearest good copy
+mod read; // the read path
 mod recover; // one node goes on alone
 mod removal; // the dead
 mod repair; // the queue of missing copies
@@ -63,8 +63,10 @@ mod rows; // every chunk that live rows name
 mod scrub; // every byte again
 mod service; // what this store answers to other nodes
 mod snapshot; // one state for a whole statement
+mod source; // one piece, from the nearest good copy
 mod spool; // where slow bodies wait
 mod status; // how the site is
+mod stragglers; // holders that are slower than the others
 mod strays; // chunks of groups that moved away
 mod sweep; // orphans, strays, missing copies
 mod tend; // in step with the site

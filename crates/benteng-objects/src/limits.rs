@@ -15,14 +15,16 @@ pub struct Limits {
     pub inline: usize,
     /// Largest body of one PUT or part, bytes.
     pub body_max: u64,
-    /// After this, a chunk's write is acknowledged with the minimum of copies.
+    /// After this, a chunk's write is acknowledged with the minimum of copies; later if those were slow, too.
     pub hedge: Duration,
+    /// After this, a read asks one more holder.
+    pub read_hedge: Duration,
     /// Pages of listings that are made at once. Each has a thread of its own meanwhile: more than there are processors to
     /// spare only take turns.
     pub listings: usize,
     /// How long a chunk's write may take to reach the minimum of copies.
     pub copy_deadline: Duration,
-    /// How long one peer may take for a read before another is asked.
+    /// How long one peer may take for a read.
     pub read_deadline: Duration,
     /// Longest life of one read's body: floors pass it afterwards (O5).
     pub transfer_max: Duration,
@@ -87,6 +89,7 @@ impl Default for Limits {
             inline: 8 << 10,
             body_max: 5 << 30,
             hedge: Duration::from_millis(250),
+            read_hedge: Duration::from_millis(500),
             listings: 2,
             copy_deadline: Duration::from_secs(5),
             read_deadline: Duration::from_secs(3),

@@ -32,6 +32,8 @@ use crate::router::{Router, Services};
 use crate::scrub::Scrubbing;
 use crate::service::StoreService;
 use crate::spool::Spools;
+use crate::status::hangs;
+use crate::stragglers::Stragglers;
 use crate::strays::Strays;
 use crate::tend::Own;
 use crate::{Error, Objects, Result, elsewhere, loops, opening};
@@ -194,6 +196,8 @@ impl Node {
             me,
             group,
             copies,
+            slow_writers: Stragglers::new("writes"),
+            slow_readers: Stragglers::new("reads"),
             keys,
             gateway: Gateway::new(me),
             floors: Arc::new(Floors::default()),
@@ -316,9 +320,12 @@ impl Node {
         self.core.report().scrub.ended
     }
 
-    /// Whether the node serves: its gateway's life is committed and a leader is known. The error
+    /// Whether the node serves: its disk works, its gateway's life is committed and a leader is known. The error
     /// says what it waits for.
     pub fn ready(&self) -> Result<()> {
+        if let Some(waited) = self.core.hung() {
+            return Err(Error::Unavailable { why: hangs(self.me(), waited.as_secs()) });
+        }
         self.core.gateway.origin()?;
         match self.core.group.leader() {
             Some(_) => Ok(()),

@@ -1,29 +1,21 @@
-//! The read path: frames from the nearest good copy -> AEAD -> stream. Never wrong bytes: a
-//! copy that fails its checksum or does not authenticate is reported and another one is read (I4).
+//! The read path: an object's range -> pieces, each from a good copy (`source`) -> stream.
 
-use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 
-use benteng_host::planted::{Bug, planted};
-use benteng_host::{Buffer, Fut, Mono, probe, sleep};
-use benteng_keys::{Dek, Opener, PartLayout, Piece};
+use benteng_host::{Fut, Mono};
+use benteng_keys::{Dek, Opener, PartLayout};
 use benteng_meta::PartRow;
 use benteng_meta::ids::*;
 use bytes::Bytes;
 
 use crate::ahead::Ahead;
 use crate::budget::Permit;
-use crate::copy::CopyError;
 use crate::core::Core;
 use crate::floors::Floor;
-use crate::layout::{Layout, order_for_reading};
+use crate::source::{Want, fetch};
 use crate::{BodyOut, Error, Result};
-
-/// Pauses between rounds over all copies of a chunk that none of them could serve.
-const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(400)];
 
 /// A part of an object, and which of its bytes are read.
 pub(crate) struct Segment {
@@ -42,13 +34,6 @@ pub(crate) enum Consumer {
     /// A connection, in which a piece waits as long as the client likes. Read ahead as for the node; but pieces are
     /// counted until they are dropped, and while too many are out they are single frames (I7).
     Client,
-}
-
-/// One chunk's share of a read.
-struct Want {
-    opener: Arc<Opener>,
-    chunk: ChunkId,
-    piece: Piece,
 }
 
 /// A piece that is with a client.
@@ -206,83 +191,4 @@ impl Reading {
             }
         }))
     }
-}
-
-/// Plain bytes of one piece from any good copy.
-async fn fetch(core: &Core, reader: Origin, want: &Want) -> Result<Bytes> {
-    let mut said: VecDeque<String> = VecDeque::new();
-    let mut gone = true;
-    for pause in PAUSES.iter().map(Some).chain([None]) {
-        // Asked anew in each round: the chunk may have moved.
-        let view = core.group.local()?;
-        let layout = Layout::of(&*view)?;
-        let holders = layout.writable(&*view, want.chunk)?;
-        drop(view);
-        let holders = order_for_reading(holders, want.chunk, core.me, |node| core.copies.up(node));
-        let members: BTreeSet<NodeId> = holders.iter().copied().collect();
-        // A node that the group has left may still have what it had.
-        let others = layout.nodes.keys().filter(|node| !members.contains(node) && core.copies.up(**node));
-        for node in holders.iter().chain(others) {
-            match fetch_from(core, *node, reader, want).await {
-                Ok(bytes) => return Ok(bytes),
-                Err(e) => {
-                    let wrong = matches!(e, CopyError::Missing | CopyError::Damaged);
-                    if planted(Bug::DamageIsFinal) && e == CopyError::Damaged {
-                        return Err(Error::Unreadable { chunk: want.chunk, why: e.to_string() });
-                    }
-                    gone &= e == CopyError::Missing;
-                    if wrong && members.contains(node) {
-                        core.findings.add(*node, want.chunk);
-                    }
-                    said.push_back(format!("node {node}: {e}"));
-                    if said.len() > 8 {
-                        said.pop_front();
-                    }
-                }
-            }
-        }
-        match pause {
-            Some(pause) if !gone => sleep(&*core.host.clock, *pause).await,
-            _ => break,
-        }
-    }
-    let why = if gone { "every node says that it is gone".to_owned() } else { Vec::from(said).join("; ") };
-    if gone {
-        probe("chunk_gone");
-    }
-    Err(Error::Unreadable { chunk: want.chunk, why })
-}
-
-async fn fetch_from(
-    core: &Core,
-    node: NodeId,
-    reader: Origin,
-    want: &Want,
-) -> std::result::Result<Bytes, CopyError> {
-    let Want { chunk, piece, .. } = want;
-    let frames = piece.frames.clone();
-    if node == core.me {
-        // What authenticates needs no checksum.
-        let cipher = core.copies.read_here(*chunk, frames.clone(), reader).await?;
-        if let Ok(plain) = open(want, cipher) {
-            return Ok(plain);
-        }
-    }
-    let cipher = core.copies.read(node, *chunk, frames, reader, core.limits.read_deadline).await?;
-    open(want, cipher.into()).map_err(|why| {
-        probe("copy_did_not_authenticate");
-        metrics::counter!("benteng_objects_copies_not_authentic_total").increment(1);
-        tracing::error!(%chunk, node = node.0, error = %why, "a stored copy does not authenticate");
-        CopyError::Damaged
-    })
-}
-
-/// The plain bytes of a piece.
-fn open(want: &Want, cipher: Buffer) -> std::result::Result<Bytes, String> {
-    let Want { opener, piece, .. } = want;
-    let plain = opener.open_frames(piece.sequence, piece.frames.start, cipher).map_err(|e| e.to_string())?;
-    if plain.len() < piece.skip + piece.take {
-        return Err("it is shorter than its object says".to_owned());
-    }
-    Ok(plain.slice(piece.skip..piece.skip + piece.take))
 }

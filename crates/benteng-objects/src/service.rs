@@ -65,6 +65,9 @@ impl Service for StoreService {
                 let why = format!("recovery epoch {} is not this site's {epoch} (S7)", request.epoch);
                 return Err(Refusal::new(refused::EPOCH, why));
             }
+            if method::is_inquiry(request.method) {
+                return answer(&core, from, request).await.map(Reply::ok);
+            }
             let _place =
                 parallel.acquire().await.map_err(|e| Refusal::new(refused::FAILED, e.to_string()))?;
             let parts = answer(&core, from, request).await?;
@@ -145,6 +148,7 @@ async fn answer(core: &Core, from: NodeId, request: Request) -> Result<Vec<Bytes
             codec::encode(&core.report()),
             codec::encode(&core.vitals()),
             codec::encode(&Revision::KNOWN),
+            codec::encode(&wire::Hung(core.vitals().hung_seconds)),
         ]),
         other => Err(bad(format!("there is no method {other}"))),
     }

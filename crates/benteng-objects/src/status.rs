@@ -85,7 +85,7 @@ pub struct NodeView {
     pub lag: Option<u64>,
     /// How its store and loops are; `None` if it does not answer.
     pub report: Option<Report>,
-    /// Its clock and certificates; `None` if it does not answer, or is of an older build.
+    /// Its clock, certificates and disk; `None` if it does not answer, or is of an older build.
     pub vitals: Option<Vitals>,
 }
 
@@ -194,6 +194,7 @@ fn findings(status: &SiteStatus) -> Said {
             said.harm.push(format!("node {} ({}) does not answer", node.node, node.row.name));
             continue;
         };
+        said.harm.extend(node.vitals.and_then(|vitals| Some(hangs(node.node, vitals.hung_seconds?))));
         if report.quarantined > 0 {
             said.harm.push(format!("node {} keeps {} damaged chunks apart", node.node, report.quarantined));
         }
@@ -240,6 +241,11 @@ fn findings(status: &SiteStatus) -> Said {
         said.harm.push(format!("{short} placement groups have fewer than {copies} holders"));
     }
     said
+}
+
+/// What is said of a disk that hangs.
+pub(crate) fn hangs(node: NodeId, seconds: u64) -> String {
+    format!("the disk of node {node} hangs: a write has waited for {seconds} s")
 }
 
 /// How far a node is drained.

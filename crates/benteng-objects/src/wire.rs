@@ -12,6 +12,11 @@ use crate::compare::Digest;
 
 /// Method numbers.
 pub(crate) mod method {
+    /// Whether a method asks how things stand: it waits neither behind chunks on the wire nor for the disk.
+    pub(crate) fn is_inquiry(method: u16) -> bool {
+        matches!(method, REPORT | MEMBERS)
+    }
+
     /// [`super::Put`] and the ciphertext -> [`super::PutAnswer`].
     pub(crate) const PUT: u16 = 100;
     /// [`super::Read`] -> ciphertext of the frames.
@@ -22,7 +27,7 @@ pub(crate) mod method {
     pub(crate) const STAT: u16 = 103;
     /// [`super::Forget`] -> nothing.
     pub(crate) const FORGET: u16 = 104;
-    /// Nothing -> [`super::Report`], [`super::Vitals`], [`benteng_meta::Revision`].
+    /// Nothing -> [`super::Report`], [`super::Vitals`], [`benteng_meta::Revision`], [`super::Hung`].
     pub(crate) const REPORT: u16 = 105;
     /// Nothing -> [`super::ScrubBegun`].
     pub(crate) const SCRUB: u16 = 106;
@@ -168,7 +173,14 @@ pub struct Vitals {
     pub clock_off: Option<i64>,
     /// Until when the first of its certificates is valid, wall-clock microseconds; `None`: it has none.
     pub certificates_end: Option<i64>,
+    /// For how long a write has waited for its disk, if that hangs. On the wire a part of its own.
+    #[serde(skip)]
+    pub hung_seconds: Option<u64>,
 }
+
+/// [`Vitals::hung_seconds`]: the fourth part of a report, which older builds neither send nor read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Hung(pub(crate) Option<u64>);
 
 /// How the scrub of a node stands: every stored byte is read again within its time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -282,6 +294,7 @@ versioned! {
     ListOf => "list request",
     ListAnswer => "list answer",
     Vitals => "store vitals",
+    Hung => "wait for a disk",
     Members => "list of members",
 }
 
@@ -312,8 +325,9 @@ mod tests {
         assert_eq!(hex::encode(codec::encode(&put())), golden);
         let read = Read { id: chunk(), start: 1, end: 64, reader: Incarnation(5) };
         assert_eq!(hex::encode(codec::encode(&read)), "01100000000000000000000000000000012302ac0204014005");
-        let vitals = Vitals { clock_off: Some(-1), certificates_end: None };
+        let vitals = Vitals { clock_off: Some(-1), certificates_end: None, hung_seconds: Some(7) };
         assert_eq!(hex::encode(codec::encode(&vitals)), "01010100");
+        assert_eq!(hex::encode(codec::encode(&Hung(Some(7)))), "010107");
     }
 
     #[test]
@@ -342,6 +356,7 @@ mod tests {
             let _ = codec::decode::<Forget>(&bytes);
             let _ = codec::decode::<Report>(&bytes);
             let _ = codec::decode::<Vitals>(&bytes);
+            let _ = codec::decode::<Hung>(&bytes);
             let _ = codec::decode::<Digests>(&bytes);
             let _ = codec::decode::<ListAnswer>(&bytes);
             let _ = codec::decode::<Members>(&bytes);

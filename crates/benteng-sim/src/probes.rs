@@ -80,9 +80,11 @@ pub const SCRIPTED_PROBES: &[&str] = &[
     "own_copy_did_not_authenticate",
     "peer_copy_did_not_authenticate",
     "rpc_deaf_peer",
+    "slow_leader_resigns",
     "snapshot_switch_completed_at_boot",
     "store_refused_superseded",
     "store_refused_voided",
+    "straggler_passed_over",
     "strangers_introduced",
     "strays_evicted",
 ];

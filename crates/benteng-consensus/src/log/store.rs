@@ -179,6 +179,11 @@ impl LogStore {
         self.shared.journal.stalled()
     }
 
+    /// As [`Journal::hung`].
+    pub(crate) fn hung(&self, now: benteng_host::Mono) -> Option<std::time::Duration> {
+        self.shared.journal.hung(now)
+    }
+
     /// Claims what is written and ends the journal (J7).
     pub(crate) async fn close(&self) -> Result<(), benteng_journal::Error> {
         self.shared.journal.stop().await

@@ -277,7 +277,8 @@ fn a_read_follows_a_chunk_that_moves(stage: &mut Stage) -> Played {
     // Half of the segment dies; the other half is copied out of it.
     let slow = |from: u64, to: u64| Duration::from_millis(from)..=Duration::from_millis(to);
     disk.set_latency(slow(0, 0), slow(900, 900));
-    disk.set_read_latency(slow(300, 300));
+    // Two reads end before another holder is asked.
+    disk.set_read_latency(slow(200, 200));
     let before = chunk_segments(&disk);
     let [(old, end), _] = &before[..] else { broken!("{} chunk segments", before.len()) };
     let written = |disk: &SimDisk| -> u64 { chunk_segments(disk).into_iter().map(|(_, end)| end).sum() };
@@ -288,10 +289,10 @@ fn a_read_follows_a_chunk_that_moves(stage: &mut Stage) -> Played {
     })?;
     // In the first piece of the chunk that a reader asks for.
     disk.flip(old, end - (4 << 20) + 40_000, 8);
-    // The sync of the copy takes 900 ms and reading it back 300 more; then comes the switch. A reader that meets bytes
+    // The sync of the copy takes 900 ms and reading it back 200 more; then comes the switch. A reader that meets bytes
     // that do not authenticate reads them again, against their checksums: who begins now does so around the switch.
     // Not earlier: what the first one reports is a command, and the others would wait until it is durable here.
-    stage.ms(620)?;
+    stage.ms(720)?;
     let mut readers = Vec::new();
     for _ in 0..24 {
         readers.push(stage.start(one, Ask::Get { key: "pindah".into(), pause: 0 })?);

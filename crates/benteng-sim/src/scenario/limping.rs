@@ -1,0 +1,146 @@
+//! Decision 0034: a node lives and answers, but its disk is slow, or hangs.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use benteng_host::planted::Bug;
+
+use super::Scenario;
+use crate::plan::Plan;
+use crate::stage::{Played, Stage, broken};
+
+pub(super) const ALL: &[Scenario] = &[
+    Scenario::new("s2_the_leaders_disk_hangs", &[Bug::HungLeaderStays], the_leaders_disk_hangs).with(coarse),
+    Scenario::new("s2_the_leaders_disk_limps", &[], the_leaders_disk_limps).with(coarse),
+    Scenario::new("i7_a_holder_limps", &[Bug::StragglersAwaited], a_holder_limps).with(coarse),
+    Scenario::new("i7_no_read_of_a_disk_ends", &[], no_read_of_a_disk_ends).with(coarse),
+    Scenario::new("i1_a_straggler_stands_in", &[], a_straggler_stands_in).with(coarse),
+    Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad], all_disks_are_slow).with(coarse),
+];
+
+/// Too large to ride in a command.
+const BYTES: usize = 9000;
+
+fn coarse() -> Plan {
+    Plan { tick: Duration::from_millis(5), ..Plan::calm() }
+}
+
+fn syncs_take(stage: &Stage, node: u64, ms: u64) -> Played {
+    let sync = Duration::from_millis(ms);
+    stage.machine(node)?.disk.set_latency(Duration::ZERO..=Duration::ZERO, sync..=sync);
+    Ok(())
+}
+
+/// Writes one after the other, each at its first try. Returns how many took a quarter of a second or more.
+fn slow_writes(stage: &mut Stage, node: u64, numbers: Range<u64>) -> Result<usize, String> {
+    slow(stage, numbers, |stage, n| stage.put_many(node, n..n + 1, BYTES))
+}
+
+fn slow(
+    stage: &mut Stage,
+    numbers: Range<u64>,
+    ask: impl Fn(&mut Stage, u64) -> Played,
+) -> Result<usize, String> {
+    let mut slow = 0;
+    for n in numbers {
+        let began = stage.sim.elapsed();
+        ask(stage, n)?;
+        slow += usize::from(stage.sim.elapsed() - began >= Duration::from_millis(250));
+    }
+    Ok(slow)
+}
+
+/// No write through another node fails, everybody is told, and the node comes back with its disk.
+fn the_leaders_disk_hangs(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    stage.machine(leader)?.disk.stall(Duration::from_secs(14));
+    slow_writes(stage, one, 0..5)?;
+    let hung = stage.node(leader)?;
+    stage.ms(4000)?;
+    match hung.ready() {
+        Err(e) if e.to_string().contains("hangs") => {}
+        other => broken!("a node whose disk hangs says {other:?}"),
+    }
+    let objects = stage.node(one)?.objects();
+    let status = stage.run(async move { objects.status().await.map_err(|e| e.to_string()) })??;
+    if !status.reasons.iter().any(|why| why.contains(&format!("the disk of node {leader} hangs"))) {
+        broken!("the status says {:?}", status.reasons);
+    }
+    stage.until("the node serves again", 20, |_| hung.ready().is_ok())?;
+    stage.reads(leader, "banyak-0", 0)?;
+    stage.converges()
+}
+
+fn the_leaders_disk_limps(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    syncs_take(stage, leader, 1000)?;
+    let slow = slow(stage, 0..40, |stage, n| stage.put(one, "terus", n, 100))?;
+    if slow > 15 {
+        broken!("S2: {slow} of 40 writes waited for the leader's disk");
+    }
+    syncs_take(stage, leader, 1)?;
+    stage.converges()
+}
+
+/// Few writes wait for it; it gets what it has missed, and new chunks again once it keeps up.
+fn a_holder_limps(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    syncs_take(stage, one, 900)?;
+    let slow = slow_writes(stage, leader, 0..50)?;
+    if slow > 10 {
+        broken!("I7: {slow} of 50 writes waited for a holder that limps");
+    }
+    syncs_take(stage, one, 1)?;
+    stage.ms(3000)?;
+    stage.converges()?;
+    writes_have_all_copies(stage, leader, 50..55)
+}
+
+fn writes_have_all_copies(stage: &mut Stage, leader: u64, numbers: Range<u64>) -> Played {
+    for n in numbers {
+        stage.put_many(leader, n..n + 1, BYTES)?;
+        if benteng_meta::query::clock(&*stage.view(leader)?).map_err(|e| e.to_string())?.chunks_short > 0 {
+            broken!("I1: write {n} has left a holder behind that is about as fast as the others");
+        }
+    }
+    Ok(())
+}
+
+/// A gateway reads from its peers then, and soon asks them first.
+fn no_read_of_a_disk_ends(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    stage.put(leader, "dibaca", 700, BYTES)?;
+    let day = Duration::from_hours(24);
+    stage.machine(one)?.disk.set_read_latency(day..=day);
+    let slow = slow(stage, 0..30, |stage, _| stage.reads(one, "dibaca", 700))?;
+    if !(1..=5).contains(&slow) {
+        broken!("I7: {slow} of 30 reads waited for a disk that hangs");
+    }
+    Ok(())
+}
+
+/// One holder is passed over, though it has just recovered, when the disk of another begins to hang.
+fn a_straggler_stands_in(stage: &mut Stage) -> Played {
+    let (leader, one, other) = stage.followers()?;
+    syncs_take(stage, one, 400)?;
+    let passed = stage.count("straggler_passed_over");
+    slow_writes(stage, leader, 0..7)?;
+    stage.reaches("straggler_passed_over", passed, 1)?;
+    syncs_take(stage, one, 1)?;
+    stage.machine(other)?.disk.stall(Duration::from_secs(7));
+    slow_writes(stage, leader, 7..8)?;
+    stage.converges()
+}
+
+/// Overload. To leave the last copy to repair would only add work, and another leader would do no better.
+fn all_disks_are_slow(stage: &mut Stage) -> Played {
+    let (leader, one, other) = stage.followers()?;
+    for (node, ms) in [(leader, 700), (one, 600), (other, 650)] {
+        syncs_take(stage, node, ms)?;
+    }
+    writes_have_all_copies(stage, leader, 0..8)?;
+    if stage.count("slow_leader_resigns") > 0 {
+        broken!("S2: a leader has resigned that is about as fast as the others");
+    }
+    Ok(())
+}
