@@ -216,9 +216,9 @@ class Cluster:
         env = {name: value for name, value in env.items() if value}
         return run(self.binary, *words, *self.ca(node), env=env, timeout=timeout)
 
-    def ask(self, what):
-        """`site status` or `site doctor`, through any node that answers."""
-        for node in self.nodes:
+    def ask(self, what, nodes=None):
+        """`site status` or `site doctor`, through any node that answers, or any of `nodes`."""
+        for node in nodes or self.nodes:
             env = {**os.environ, "BENTENG_ADMIN_URL": self.env[f"BENTENG_NODE_{node}_HTTP_URL"],
                    "BENTENG_ADMIN_TOKEN": self.env["BENTENG_ADMIN_TOKEN"]}
             done = subprocess.run([self.binary, "site", what, "--output", "json", *self.ca(node)], env=env,
@@ -247,6 +247,12 @@ class Cluster:
         status = self.ask("status")
         return bool(status) and not (status.get("chunks_short") or status.get("groups_moving") or status.get("groups_short")
                                      or status.get("health") == "unavailable")
+
+    def healed(self):
+        """Whether three nodes vote and hold all groups. Under load some chunk may always be on its way."""
+        status = self.ask("status")
+        return (status.get("survives_one_loss") and status["copies"] == 3
+                and not status["groups_moving"] and not status["groups_short"])
 
     def stop(self):
         for process in self.processes.values():

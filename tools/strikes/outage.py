@@ -22,7 +22,7 @@ def run(binary, folder, options, draw):
         cluster.form()
         cluster.add()
         cluster.add()
-        cluster.wait("three nodes vote", HEAL_MAX, lambda: healed(cluster))
+        cluster.wait("three nodes vote", HEAL_MAX, cluster.healed)
         return strike(cluster, options.objects, draw)
     finally:
         cluster.stop()
@@ -56,11 +56,11 @@ def strike(cluster, objects, draw):
     cluster.forget(lost)
     cluster.launch(fresh)
     began, written = time.monotonic(), 0
-    while not healed(cluster) and time.monotonic() - began < HEAL_MAX:
+    while not cluster.healed() and time.monotonic() - began < HEAL_MAX:
         written += put(f"healing-{time.monotonic() - began:.0f}s", "256", survivors, "--seconds", str(SLICE_SECONDS))
     took = time.monotonic() - began
     load.stop()
-    if not healed(cluster):
+    if not cluster.healed():
         return f"{written} writes meanwhile", [*breaches, f"the new node has not caught up within {took:.0f} s"]
 
     snapshots = (cluster.dir / f"node-{fresh}.log").read_text().count("a snapshot is pulled")
@@ -74,10 +74,3 @@ def strike(cluster, objects, draw):
         breaches += bench.end(bench.begin(cluster, "get", *words, nodes=[fresh]))[1]
     return (f"whole after {took:.0f} s, {snapshots} snapshots and {written} writes meanwhile; "
             f"at most {', '.join(str(peak >> 20) for peak in peaks)} MiB"), breaches + load.verdict()
-
-
-def healed(cluster):
-    """Whether three nodes vote and hold all groups. Under load some chunk may always be on its way."""
-    status = cluster.ask("status")
-    return (status.get("survives_one_loss") and status["copies"] == 3
-            and not status["groups_moving"] and not status["groups_short"])
