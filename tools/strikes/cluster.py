@@ -75,10 +75,10 @@ class Network:
     def address(self, node):
         return f"10.99.0.{node}"
 
-    def set_cuts(self, cuts):
-        """Cuts exactly these directed links, pairs (from, to)."""
+    def set_cuts(self, cuts, packets=""):
+        """Cuts exactly these directed links, pairs (from, to): for all packets, or those that match in nft's words."""
         for node, name in self.names.items():
-            rules = "".join(f"add rule ip cut in ip saddr {self.address(other)} drop\n"
+            rules = "".join(f"add rule ip cut in ip saddr {self.address(other)} {packets} drop\n"
                             for other, to in cuts if to == node)
             done = subprocess.run(["ip", "netns", "exec", name, "nft", "-f", "-"], capture_output=True, text=True,
                                   input=f"flush chain ip cut in\n{rules}")

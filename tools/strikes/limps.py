@@ -1,7 +1,7 @@
-"""A node lives and answers, but its link is slow, or its disk hangs. The others must go on as if it were down
+"""A node lives and answers, but its link is slow or loses packets, or its disk hangs. The others must go on as if it were down
 (decision 0034)."""
 
-import contextlib, os, time
+import contextlib, itertools, os, time
 
 from . import bench
 from .cluster import Cluster, run as command
@@ -36,8 +36,9 @@ def strike(cluster, draw):
     load = Load(cluster, draw, workers=1, light=True)
     load.start()
     breaches = puts(cluster, "all are well", cluster.nodes)
-    faults = (("the leader's disk hangs", hung_disk, True), ("a follower's link is slow", slow_link, False),
-              ("a follower's disk hangs", hung_disk, False))
+    faults = (("the leader's disk hangs", hung_disk, True), ("a follower's disk hangs", hung_disk, False),
+              ("the leader's link is slow", slow_link, True), ("a follower's link is slow", slow_link, False),
+              ("the leader's link loses packets", lossy_link, True), ("the leader's link drops large packets", narrow_link, True))
     for what, fault, leads in faults:
         leader = cluster.leader()
         struck = leader if leads else draw.choice([node for node in cluster.nodes if node != leader])
@@ -58,7 +59,7 @@ def puts(cluster, what, nodes):
     breaches, figures = [], []
     for size, clients, seconds in LOADS:
         # A fast machine must not fill the disks.
-        most = ("--requests", "100") if size == "16MiB" else ()
+        most = ("--requests", "60") if size == "16MiB" else ()
         words = ("--prefix", f"{size}/", "--size", size, "--concurrency", str(clients), "--seconds", str(seconds), "--keep")
         try:
             lines, errors = bench.end(bench.begin(cluster, "put", *words, *most, *cluster.ca(nodes[0]), nodes=nodes))
@@ -120,3 +121,29 @@ def slow_link(cluster, node):
         yield
     finally:
         cluster.network.inside(cluster.network.hub, "tc", "qdisc", "del", *port)
+
+
+@contextlib.contextmanager
+def lossy_link(cluster, node, packets="numgen random mod 100 < 5"):
+    """Between this node and the others such packets are lost: one in twenty."""
+    cluster.network.set_cuts([link for link in itertools.permutations(cluster.nodes, 2) if node in link], packets)
+    try:
+        yield
+    finally:
+        cluster.network.set_cuts([])
+
+
+@contextlib.contextmanager
+def narrow_link(cluster, node):
+    """As a tunnel, or a switch without jumbo frames, that tells nobody what it drops."""
+    def join_at_most(segments):
+        for name in cluster.network.names.values():
+            cluster.network.inside(name, "ip", "link", "set", "eth", "gso_max_segs", str(segments))
+
+    # Else the filter sees many packets as one.
+    join_at_most(1)
+    try:
+        with lossy_link(cluster, node, "ip length > 1400"):
+            yield
+    finally:
+        join_at_most(65535)

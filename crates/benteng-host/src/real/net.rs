@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream, lookup_host};
 
 use crate::{Error, Fut, Listener, Net, Result, Stream};
 
@@ -15,6 +15,9 @@ const PROBE_EVERY: Duration = Duration::from_secs(60);
 /// Probes without an answer that end a connection: after a quarter of an hour, when a peer with something to send gives up,
 /// too (`tcp_retries2`, tcp(7)). An outage that it would have sat out must not cost it the connection.
 const PROBES: u32 = 15;
+/// Largest TCP segment between machines, bytes: what fits into the 1,280 that every IPv6 link must carry (RFC 8200 §5). A
+/// path that drops larger packets without a word (RFC 2923) would pass a leader's heartbeats and none of its entries.
+const SEGMENT_MAX: u32 = 1220;
 
 /// Lets the kernel end a connection whose peer is gone without a word, as after a power cut: else a door that waits for
 /// its next message keeps its seat for ever (RFC 9293 §3.8.4). [`Tcp`] does so for all that it accepts.
@@ -41,11 +44,32 @@ impl Net for Tcp {
     fn connect(&self, addr: &str) -> Fut<Result<Box<dyn Stream>>> {
         let addr = addr.to_owned();
         Box::pin(async move {
-            let stream = TcpStream::connect(&addr).await.map_err(|e| Error::new("connect to", &addr, e))?;
-            stream.set_nodelay(true).map_err(|e| Error::new("connect to", &addr, e))?;
+            let stream = dial(&addr).await.map_err(|e| Error::new("connect to", &addr, e))?;
             Ok(Box::new(stream) as Box<dyn Stream>)
         })
     }
+}
+
+/// Connects to the first address of `name` that lets it. Errors: that of the last one.
+async fn dial(name: &str) -> io::Result<TcpStream> {
+    let mut last = io::Error::new(io::ErrorKind::InvalidInput, "the name has no address");
+    for address in lookup_host(name).await? {
+        match async { socket_for(address)?.connect(address).await }.await {
+            Ok(stream) => return Ok(stream),
+            Err(e) => last = e,
+        }
+    }
+    Err(last)
+}
+
+fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_nodelay(true)?;
+    if !address.ip().is_loopback() {
+        // Told in the SYN, so it holds both ways.
+        SockRef::from(&socket).set_tcp_mss(SEGMENT_MAX)?;
+    }
+    Ok(socket)
 }
 
 struct Bound {
@@ -111,6 +135,19 @@ mod tests {
     use std::io::ErrorKind;
 
     use super::*;
+
+    #[tokio::test]
+    async fn segments_are_small_both_ways_unless_they_stay_on_the_machine() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let here = listener.local_addr().expect("bound");
+        for (meant_for, small) in [(([192, 0, 2, 1], 1).into(), true), (here, false)] {
+            let dialled = socket_for(meant_for).expect("a socket").connect(here).await.expect("it is open");
+            let (accepted, _) = listener.accept().await.expect("the client comes");
+            for end in [&dialled, &accepted] {
+                assert_eq!(SockRef::from(end).tcp_mss().expect("it is TCP") <= SEGMENT_MAX, small);
+            }
+        }
+    }
 
     #[test]
     fn a_reserved_port_is_given_to_nobody_else() {
