@@ -1,5 +1,5 @@
 //! Commands on their way to the log: gathered into batches, forwarded to the leader by
-//! followers, and settled when their outcome is unknown (C1, C3).
+//! followers, sent again to the next leader, and settled when their outcome stays unknown (C1, C3).
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,6 +13,7 @@ use benteng_rpc::{Lane, Request};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
+use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::group::Inner;
@@ -46,6 +47,18 @@ enum Tried {
     /// Surely not in the log.
     NotDone(String),
     Unknown(String),
+}
+
+impl Tried {
+    /// What this says of a command of which an earlier try may be in the log. Only success says anything: a refusal need not
+    /// have come from the log (O6).
+    fn after(self, doubt: Option<String>) -> Tried {
+        match (self, doubt) {
+            (tried @ Tried::Done(Ok(_)), _) | (tried, None) => tried,
+            (tried, Some(_)) if planted(Bug::DoubtForgotten) => tried,
+            (_, Some(why)) => Tried::Unknown(why),
+        }
+    }
 }
 
 pub(crate) async fn propose(
@@ -93,7 +106,7 @@ fn named_chunks(command: &Command) -> Vec<(BlobId, PartNumber, Attempt, u32)> {
     }
 }
 
-/// Tries until the command is answered, its outcome is unknown, or the time is up.
+/// Tries until the command is answered or the time is up. All tries have one id, so one at most is applied (C1).
 async fn drive(
     inner: &Arc<Inner>,
     id: CommandId,
@@ -105,26 +118,28 @@ async fn drive(
     let deadline = SiteTime(now.0.saturating_add(DEADLINE));
     let envelope = codec::encode(&Envelope { id, stamp: SiteTime(0), deadline, gateway, command });
     let until = started + BOUND;
-    let mut why = "no leader is known".to_owned();
-    loop {
+    let (mut why, mut doubt) = ("no leader is known", None);
+    let last = loop {
         let left = until.since(inner.host.clock.now());
         if left.is_zero() {
-            return Tried::NotDone(why);
+            break Tried::NotDone(why.to_owned());
         }
         let (tx, rx) = oneshot::channel();
         let waiting = Waiting { envelope: envelope.clone(), answer: tx };
         if inner.proposals.send(waiting).await.is_err() {
-            return Tried::NotDone("this node stops".to_owned());
+            break Tried::NotDone("this node stops".to_owned());
         }
         match timeout(&*inner.host.clock, left, rx).await {
-            Ok(Ok(WireAnswer::Applied { outcome, .. })) => return Tried::Done(outcome),
-            Ok(Ok(WireAnswer::NotLeader(_))) => why = "no leader takes commands".to_owned(),
-            Ok(Ok(WireAnswer::Unknown(why))) => return Tried::Unknown(why),
-            Ok(Err(_)) => return Tried::Unknown("this node stops".to_owned()),
-            Err(_) => return Tried::Unknown("no quorum answered in time".to_owned()),
+            Ok(Ok(WireAnswer::Applied { outcome, .. })) => break Tried::Done(outcome),
+            Ok(Ok(WireAnswer::NotLeader(_))) => why = "no leader takes commands",
+            Ok(Ok(WireAnswer::Unknown(why))) if planted(Bug::LostWithItsLeader) => break Tried::Unknown(why),
+            Ok(Ok(WireAnswer::Unknown(why))) => doubt = Some(why),
+            Ok(Err(_)) => break Tried::Unknown("this node stops".to_owned()),
+            Err(_) => break Tried::Unknown("no quorum answered in time".to_owned()),
         }
         benteng_host::sleep(&*inner.host.clock, RETRY).await;
-    }
+    };
+    last.after(doubt)
 }
 
 /// Finds out what became of a command, or makes sure that it never happens (C3).
@@ -222,7 +237,12 @@ async fn forward(inner: &Inner, leader: NodeId, envelopes: Vec<Bytes>) -> Vec<Wi
     let request =
         Request { method: methods::PROPOSE, group: inner.group, epoch: inner.epoch, parts: vec![body] };
     let all = |answer: WireAnswer| vec![answer; count];
-    match inner.rpc.call(leader, Lane::Unary, request, BOUND).await {
+    let answered = futures::select_biased! {
+        answered = inner.rpc.call(leader, Lane::Unary, request, BOUND).fuse() => answered,
+        // One that has lost its power, or hangs, says nothing.
+        why = deposed(inner, leader).fuse() => return all(WireAnswer::Unknown(why)),
+    };
+    match answered {
         Ok(reply) => {
             let body = reply.parts.first().map(|part| &part[..]).unwrap_or_default();
             match codec::decode::<WireProposed>(body) {
@@ -233,6 +253,17 @@ async fn forward(inner: &Inner, leader: NodeId, envelopes: Vec<Bytes>) -> Vec<Wi
         Err(e) if e.is_unknown() => all(WireAnswer::Unknown(e.to_string())),
         Err(_) => all(WireAnswer::NotLeader(None)),
     }
+}
+
+/// Ends when another node than `leader` is known to lead, or Raft stops; says which.
+async fn deposed(inner: &Inner, leader: NodeId) -> String {
+    let mut known = inner.raft.server_metrics();
+    while known.borrow_watched().current_leader.is_none_or(|now| now == leader) {
+        if known.changed().await.is_err() {
+            return "raft stops".to_owned();
+        }
+    }
+    format!("node {leader} has not answered and leads no more")
 }
 
 /// The leader's side: stamps the commands and hands them to Raft as one batch.
@@ -276,4 +307,16 @@ async fn submit_all(inner: &Inner, envelopes: Vec<Bytes>, count: usize) -> Vec<W
     answers.resize(count, WireAnswer::Unknown("raft stops".to_owned()));
     second::confirm(inner, &envelopes, &mut answers).await;
     answers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn c3_a_full_leader_cannot_refuse_what_its_predecessor_may_have_taken() {
+        let full = || Tried::Done(Err(Rejection::Full));
+        assert!(matches!(full().after(None), Tried::Done(Err(Rejection::Full))));
+        assert!(matches!(full().after(Some("cut off".to_owned())), Tried::Unknown(_)));
+    }
 }

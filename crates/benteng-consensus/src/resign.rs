@@ -12,7 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 use crate::group::Inner;
 
 const LOOK: Duration = Duration::from_millis(250);
-/// Two seconds of a disk that hangs: commands that wait are still settled in time, by the next leader.
+/// Two seconds of a disk that hangs: commands that wait still reach the next leader in time.
 const STRIKES_MAX: u32 = 8;
 
 /// Watches until the group is gone.
@@ -29,7 +29,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
             probe("slow_leader_resigns");
             tracing::warn!(
                 to = to.0,
-                "the site waits for this node; another one leads now. Look at the disk"
+                "the site waits for this node; another one is asked to lead. Look at the disk"
             );
             if group.raft.trigger().transfer_leader(to).await.is_err() {
                 // Raft has stopped.

@@ -91,6 +91,10 @@ bugs! {
     PurgedBehindTransfer = "S4",
     /// The state is flushed for each snapshot that is offered, also to a node that is down.
     FlushForEachOffer = "S4",
+    /// A command that was under way to a leader who has gone is not sent to the next one.
+    LostWithItsLeader = "C3",
+    /// The last try of a command is taken for the only one.
+    DoubtForgotten = "C3",
     /// A leader whose disk hangs stays in office.
     HungLeaderStays = "S2",
     /// Every request waits for a holder that is always late.

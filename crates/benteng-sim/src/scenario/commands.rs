@@ -21,6 +21,7 @@ use uuid::Uuid;
 
 use super::Scenario;
 use crate::door::{Ask, BUCKET, Say};
+use crate::jobs::Ticket;
 use crate::site::name;
 use crate::stage::{Played, Stage, broken};
 
@@ -38,6 +39,12 @@ pub(super) const ALL: &[Scenario] = &[
     ),
     Scenario::new("c3_a_late_original_is_refused", &[Bug::SettleForgets], a_late_original_is_refused),
     Scenario::new("c3_a_lost_reply_is_no_failure", &[Bug::TimeoutIsFailure], a_lost_reply_is_no_failure),
+    Scenario::new("c3_a_write_outlives_its_leader", &[Bug::LostWithItsLeader], a_write_outlives_its_leader),
+    Scenario::new(
+        "c3_no_leader_takes_the_second_try",
+        &[Bug::DoubtForgotten],
+        no_leader_takes_the_second_try,
+    ),
     Scenario::new("c4_a_leader_clock_at_2038", &[Bug::StampByWallClock], a_leader_clock_at_2038),
     Scenario::new("c4_a_start_beside_a_clock_at_2038", &[Bug::FastestClockWins], a_start_beside_2038),
     Scenario::new("c4_after_a_quiet_hour", &[], after_a_quiet_hour),
@@ -222,6 +229,43 @@ fn a_late_deletion(stage: &mut Stage) -> Played {
         Ok(())
     })?;
     story.and_then(|()| stage.converges())
+}
+
+/// Starts a write that would be refused if it were judged twice.
+fn create(stage: &mut Stage, node: u64, value: u64) -> Result<Ticket<Option<Say>>, String> {
+    let put = Ask::Put { key: format!("baru-{value}"), value, len: 500, create: true, tag: None, pause: 0 };
+    let put = stage.start(node, put)?;
+    stage.ms(100).map(|()| put)
+}
+
+/// The leader's disk hangs. The first write is in the followers' logs, the others wait behind it, in no log.
+fn a_write_outlives_its_leader(stage: &mut Stage) -> Played {
+    let (leader, one, other) = stage.followers()?;
+    stage.machine(leader)?.disk.stall(Duration::from_secs(6));
+    for put in [create(stage, one, 1)?, create(stage, one, 2)?, create(stage, other, 3)?] {
+        match stage.finish(&put, 10)? {
+            Some(Say::Put(_)) => {}
+            said => broken!("C3: the next leader came in time, and a write was answered {said:?}"),
+        }
+    }
+    stage.converges()
+}
+
+/// The first try is in the followers' logs; no later one gets into any.
+fn no_leader_takes_the_second_try(stage: &mut Stage) -> Played {
+    let (leader, one, other) = stage.followers()?;
+    stage.machine(leader)?.disk.stall(Duration::from_millis(200));
+    let put = create(stage, one, 1)?;
+    // No vote becomes durable, so nobody is elected.
+    for node in [one, other] {
+        stage.machine(node)?.disk.stall(Duration::from_secs(6));
+    }
+    stage.restart(leader)?;
+    match stage.finish(&put, 10)? {
+        Some(Say::Unknown(_)) => {}
+        said => broken!("C3: a write that may yet be applied was answered {said:?}"),
+    }
+    stage.converges()
 }
 
 /// The proposal reaches the leader and is applied; its answer never comes back.
