@@ -69,7 +69,7 @@ pub(crate) async fn digests(
 }
 
 /// A page of the good chunks of these groups behind `after`, in order, and where to go on; `None`: at the end.
-pub(crate) fn list(
+pub(crate) async fn list(
     core: &Core,
     groups: &BTreeSet<PlacementGroup>,
     mut after: Option<ChunkId>,
@@ -84,6 +84,7 @@ pub(crate) fn list(
         if after.is_none() || found.len() + PAGE > LIST_MAX || looked >= LOOK_MAX {
             return Ok((found, after));
         }
+        tokio::task::yield_now().await;
     }
 }
 
@@ -101,7 +102,7 @@ pub(crate) async fn round(core: &Core) -> Result<u64> {
         let theirs = match core.copies.digests(peer, groups.clone(), DIGEST).await {
             Ok(theirs) => theirs,
             Err(e) => {
-                tracing::debug!(node = peer.0, error = %e, "digests are not compared");
+                tracing::warn!(node = peer.0, error = %e, "digests are not compared in this round");
                 continue;
             }
         };
@@ -144,7 +145,7 @@ async fn merge(core: &Core, peer: NodeId, groups: &BTreeSet<PlacementGroup>) -> 
     let mut lacking: BTreeMap<NodeId, Vec<ChunkId>> = BTreeMap::new();
     loop {
         match Step::of(&mut own, &mut theirs) {
-            Step::OwnPage => own.add(list(core, groups, own.after).map_err(failed)?),
+            Step::OwnPage => own.add(list(core, groups, own.after).await.map_err(failed)?),
             Step::TheirPage => {
                 let wanted = groups.iter().copied().collect();
                 match core.copies.list_of(peer, wanted, theirs.after, ASK).await {

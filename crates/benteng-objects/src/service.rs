@@ -136,7 +136,7 @@ async fn answer(core: &Core, from: NodeId, request: Request) -> Result<Vec<Bytes
         method::LIST => {
             let wire::ListOf { groups, after } = decode(&request.parts)?;
             of_site(groups.len())?;
-            let (ids, next) = compare::list(core, &groups.into_iter().collect(), after)?;
+            let (ids, next) = compare::list(core, &groups.into_iter().collect(), after).await?;
             Ok(vec![codec::encode(&wire::ListAnswer { ids, next })])
         }
         method::MEMBERS => {
