@@ -1,7 +1,8 @@
 //! Whether a stored copy is what its writer sealed: checksums can lie, authentication cannot (I4).
 //! Every node has the keys, so repair copies only what authenticates.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use benteng_host::{KvView, compute, prefix_end};
 use benteng_keys::Opener;
@@ -27,12 +28,30 @@ pub(crate) fn judge(core: &Core, chunk: ChunkId) -> Result<Option<Judge>> {
     let view = core.group.local()?;
     let Some(row) = part(&*view, chunk)? else { return Ok(None) };
     let Some((bucket, dek)) = wrapped_key(&*view, chunk.blob)? else { return Ok(None) };
-    let buckets = query::all::<BucketRow>(&*view, key::Table::Bucket)?;
-    let Some((_, bucket)) = buckets.into_iter().find(|(_, row)| row.id == bucket) else { return Ok(None) };
+    let Some(bucket) = core.bucket_names.row(&*view, bucket)? else { return Ok(None) };
     let key = core.keys.bucket_key(&*view, &bucket)?;
     let key = Keys::dek(&key, chunk.blob, &dek)?.part_key(chunk.part, row.attempt, &row.salt);
     let opener = Opener::new(key, chunk.blob, chunk.part, row.attempt, row.size);
     Ok(Some(Judge(Arc::new(opener))))
+}
+
+/// Rows of buckets are found by name, and a blob knows only the id: else each chunk would cost a reading of all.
+#[derive(Default)]
+pub(crate) struct BucketNames(Mutex<BTreeMap<BucketId, Bytes>>);
+
+impl BucketNames {
+    fn row(&self, view: &dyn KvView, id: BucketId) -> Result<Option<BucketRow>> {
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        // Another bucket may have the name by now.
+        if let Some(row_key) = known.get(&id)
+            && let Some(row) = query::get::<BucketRow>(view, row_key)?.filter(|row| row.id == id)
+        {
+            return Ok(Some(row));
+        }
+        let all = query::all::<BucketRow>(view, key::Table::Bucket)?;
+        *known = all.iter().map(|(row_key, row)| (row.id, row_key.clone())).collect();
+        Ok(all.into_iter().map(|(_, row)| row).find(|row| row.id == id))
+    }
 }
 
 fn part(view: &dyn KvView, chunk: ChunkId) -> Result<Option<PartRow>> {
@@ -72,6 +91,11 @@ fn wrapped_key(view: &dyn KvView, blob: BlobId) -> Result<Option<(BucketId, Byte
 }
 
 impl Judge {
+    /// How large `chunk` is, by its row.
+    pub(crate) fn plain_bytes(&self, chunk: ChunkId) -> usize {
+        self.0.layout().chunk_plain(chunk.sequence)
+    }
+
     /// Whether all frames of a copy authenticate.
     pub(crate) async fn is_authentic(
         &self,

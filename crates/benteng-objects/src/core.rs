@@ -8,6 +8,7 @@ use benteng_consensus::Group;
 use benteng_host::{Host, Neighbours};
 use benteng_meta::ids::*;
 
+use crate::authentic::BucketNames;
 use crate::budget::Budget;
 use crate::copy::Copies;
 use crate::findings::Findings;
@@ -20,6 +21,7 @@ use crate::limits::{Limits, Rates};
 use crate::places::Places;
 use crate::progress::Progress;
 use crate::scrub::Scrubbing;
+use crate::seats::Seats;
 use crate::spool::Spools;
 use crate::stragglers::Stragglers;
 use crate::strays::Strays;
@@ -33,6 +35,8 @@ pub(crate) struct Core {
     pub(crate) copies: Copies,
     pub(crate) slow_writers: Stragglers,
     pub(crate) slow_readers: Stragglers,
+    pub(crate) seats: Seats,
+    pub(crate) bucket_names: BucketNames,
     pub(crate) keys: Keys,
     pub(crate) blob_ids: Neighbours,
     pub(crate) gateway: Gateway,

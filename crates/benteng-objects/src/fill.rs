@@ -12,6 +12,7 @@ use futures::StreamExt;
 use crate::core::Core;
 use crate::heal::{Healed, Suspicion, heal};
 use crate::rows::{self, Cursor};
+use crate::seats::SEATS;
 use crate::{Error, Result, repair};
 
 /// Rows per look at the state.
@@ -122,7 +123,7 @@ struct Sum {
 /// Returns how many chunks were copied, and those that no peer could give, in order.
 async fn fill_batch(core: &Core, batch: Vec<ChunkId>) -> (u64, Vec<ChunkId>) {
     let work = |chunk| async move { (chunk, heal(core, chunk, Suspicion::None).await) };
-    let mut done = futures::stream::iter(batch).map(work).buffer_unordered(core.limits.repair_parallel);
+    let mut done = futures::stream::iter(batch).map(work).buffer_unordered(SEATS);
     let (mut copied, mut stuck) = (0, Vec::new());
     while let Some((chunk, healed)) = done.next().await {
         match healed {

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use benteng_host::{probe, sleep};
+use benteng_host::probe;
+use benteng_keys::CHUNK_PLAIN;
 use benteng_meta::ids::*;
 
-use crate::authentic;
 use crate::copy::CopyError;
 use crate::core::Core;
 use crate::layout::Layout;
+use crate::{authentic, seats};
 
 /// How long a peer may take for a whole chunk.
 const FETCH: Duration = Duration::from_secs(10);
@@ -48,6 +49,7 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
     let failed = |e: crate::Error| CopyError::Failed(e.to_string());
     // Died meanwhile, or its key did: then nobody wants it.
     let Some(judge) = authentic::judge(core, chunk).map_err(failed)? else { return Ok(Healed::Unwanted) };
+    let seated = seats::take(core, judge.plain_bytes(chunk)).await?;
     let disk = core.copies.disk();
     if is_good_here(core, chunk, &judge, suspicion).await? {
         return Ok(Healed::Good);
@@ -74,7 +76,7 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
         }
         let bytes = theirs.bytes.len();
         disk.append(theirs).await?;
-        pace(core, bytes).await;
+        seated.leave(bytes).await;
         // Died meanwhile: the removal of the dead may have passed already, so it is taken back here.
         if wanted(core, chunk)? == Wanted::Nowhere {
             probe("healed_in_vain");
@@ -98,13 +100,15 @@ pub(crate) async fn restore_unnamed(core: &Core, chunk: ChunkId) -> Result<(), C
     if wanted(core, chunk)? != Wanted::Nowhere {
         return Ok(());
     }
+    // No row says how large it is.
+    let seated = seats::take(core, CHUNK_PLAIN).await?;
     for node in sources(core, chunk)? {
         // Peers remove at times of their own.
         let Ok(theirs) = core.copies.fetch(node, chunk, FETCH).await else { continue };
         let bytes = theirs.bytes.len();
         if core.copies.disk().restore(theirs).await? {
             core.scrubbing.mended();
-            pace(core, bytes).await;
+            seated.leave(bytes).await;
             break;
         }
     }
@@ -196,11 +200,4 @@ fn sources(core: &Core, chunk: ChunkId) -> Result<Vec<NodeId>, CopyError> {
     nodes.retain(|node| *node != core.me && core.copies.up(*node));
     nodes.sort_by_cached_key(|node| !core.reads_well(*node));
     Ok(nodes)
-}
-
-/// Keeps this worker's share of the rate.
-async fn pace(core: &Core, bytes: usize) {
-    let share = core.rates().repair / u64::try_from(core.limits.repair_parallel).unwrap_or(1).max(1);
-    let micros = u64::try_from(bytes).unwrap_or(u64::MAX).saturating_mul(1_000_000) / share.max(1);
-    sleep(&*core.host.clock, Duration::from_micros(micros)).await;
 }

@@ -61,6 +61,7 @@ mod room; // disks under their reserve
 mod router; // requests of other nodes, by method
 mod rows; // every chunk that live rows name
 mod scrub; // every byte again
+mod seats; // how much is copied at once, and how fast
 mod service; // what this store answers to other nodes
 mod snapshot; // one state for a whole statement
 mod source; // one piece, from the nearest good copy

@@ -30,8 +30,6 @@ pub struct Limits {
     pub transfer_max: Duration,
     /// Pause between two rounds of the housekeeping loops when there is nothing to do.
     pub idle: Duration,
-    /// Copies that one node makes at once for repair and filling.
-    pub repair_parallel: usize,
     /// Of work in the background, until [`Node::set_rates`](crate::Node::set_rates).
     pub rates: Rates,
     /// A published floor is renewed at least so often.
@@ -75,7 +73,6 @@ impl Limits {
         self.read_bytes = self.read_bytes.clamp(chunk, 1 << 30);
         self.listings = self.listings.clamp(1, 1024);
         self.orphans = self.orphans.max(1);
-        self.repair_parallel = self.repair_parallel.clamp(1, 64);
         self
     }
 }
@@ -95,7 +92,6 @@ impl Default for Limits {
             read_deadline: Duration::from_secs(3),
             transfer_max: Duration::from_secs(12 * 3600),
             idle: Duration::from_millis(500),
-            repair_parallel: 4,
             rates: Rates { repair: 64 << 20, scrub: 64 << 20 },
             floor_renewal: Duration::from_secs(120),
             floor_void: Duration::from_secs(600),

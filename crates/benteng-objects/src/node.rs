@@ -15,6 +15,7 @@ use benteng_meta::{Command, Doors, NodeRow, NodeState, Rejection, SiteRow};
 use benteng_rpc::{Rpc, Secure, Server, Service};
 use bytes::Bytes;
 
+use crate::authentic::BucketNames;
 use crate::budget::Budget;
 use crate::copy::Copies;
 use crate::core::Core;
@@ -30,6 +31,7 @@ use crate::places::Places;
 use crate::progress::Progress;
 use crate::router::{Router, Services};
 use crate::scrub::Scrubbing;
+use crate::seats::Seats;
 use crate::service::StoreService;
 use crate::spool::Spools;
 use crate::status::hangs;
@@ -198,6 +200,8 @@ impl Node {
             copies,
             slow_writers: Stragglers::new("writes"),
             slow_readers: Stragglers::new("reads"),
+            seats: Seats::default(),
+            bucket_names: BucketNames::default(),
             keys,
             gateway: Gateway::new(me),
             floors: Arc::new(Floors::default()),

@@ -13,6 +13,7 @@ use futures::StreamExt;
 use crate::Result;
 use crate::core::Core;
 use crate::heal::{Healed, Suspicion, heal};
+use crate::seats::SEATS;
 
 /// Rows worked on per round.
 const PAGE: usize = 64;
@@ -60,7 +61,7 @@ impl Repair {
                 });
                 (chunk, healed)
             });
-            work.buffer_unordered(core.limits.repair_parallel).collect().await
+            work.buffer_unordered(SEATS).collect().await
         };
         let mut done: Vec<ChunkId> = Vec::new();
         for (chunk, healed) in healed {

@@ -16,6 +16,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i7_no_read_of_a_disk_ends", &[], no_read_of_a_disk_ends).with(coarse),
     Scenario::new("i1_a_straggler_stands_in", &[], a_straggler_stands_in).with(coarse),
     Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad], all_disks_are_slow).with(coarse),
+    Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(coarse),
 ];
 
 /// Too large to ride in a command.
@@ -99,7 +100,7 @@ fn a_holder_limps(stage: &mut Stage) -> Played {
 fn writes_have_all_copies(stage: &mut Stage, leader: u64, numbers: Range<u64>) -> Played {
     for n in numbers {
         stage.put_many(leader, n..n + 1, BYTES)?;
-        if benteng_meta::query::clock(&*stage.view(leader)?).map_err(|e| e.to_string())?.chunks_short > 0 {
+        if chunks_short(stage, leader)? > 0 {
             broken!("I1: write {n} has left a holder behind that is about as fast as the others");
         }
     }
@@ -143,4 +144,19 @@ fn all_disks_are_slow(stage: &mut Stage) -> Played {
         broken!("S2: a leader has resigned that is about as fast as the others");
     }
     Ok(())
+}
+
+/// Found by `tools/nemesis outage`: four chunks shared a sync, however small. So these would take 12.8 s at least.
+fn small_chunks_heal_together(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    stage.isolate(one);
+    stage.put_many(leader, 0..256, BYTES)?;
+    syncs_take(stage, one, 200)?;
+    stage.rejoin(one);
+    stage.until("no chunk lacks a copy", 10, |stage| chunks_short(stage, leader) == Ok(0))?;
+    stage.converges()
+}
+
+fn chunks_short(stage: &Stage, node: u64) -> Result<u64, String> {
+    Ok(benteng_meta::query::clock(&*stage.view(node)?).map_err(|e| e.to_string())?.chunks_short)
 }
