@@ -288,11 +288,24 @@ pub(crate) async fn get(objects: &Objects, bucket: &Bucket, key: &str) -> Result
 
 /// Flips one byte of every copy of these bytes in the files below `dir`. Returns how many.
 pub(crate) fn flip(dir: &std::path::Path, needle: &[u8]) -> usize {
-    let mut flipped = 0;
+    flip_together(&[dir.to_owned()], needle)
+}
+
+/// As [`flip`], once all places are known: a search takes so long that a scrub would mend one copy from the next.
+pub(crate) fn flip_together(dirs: &[std::path::PathBuf], needle: &[u8]) -> usize {
+    let found: Vec<_> = dirs.iter().flat_map(|dir| places(dir, needle)).collect();
+    for (file, at) in &found {
+        std::os::unix::fs::FileExt::write_all_at(file, &[needle[5] ^ 1], at + 5).unwrap();
+    }
+    found.len()
+}
+
+fn places(dir: &std::path::Path, needle: &[u8]) -> Vec<(std::fs::File, u64)> {
+    let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            flipped += flip(&path, needle);
+            found.extend(places(&path, needle));
             continue;
         }
         let content = match std::fs::read(&path) {
@@ -302,11 +315,10 @@ pub(crate) fn flip(dir: &std::path::Path, needle: &[u8]) -> usize {
         };
         if let Some(at) = content.windows(needle.len()).position(|window| window == needle) {
             let file = std::fs::OpenOptions::new().write(true).open(&path).unwrap();
-            std::os::unix::fs::FileExt::write_all_at(&file, &[content[at + 5] ^ 1], at as u64 + 5).unwrap();
-            flipped += 1;
+            found.push((file, at as u64));
         }
     }
-    flipped
+    found
 }
 
 /// A body that ends with an error after `n` bytes.

@@ -180,9 +180,8 @@ async fn i4_a_damaged_copy_of_what_was_deleted_is_nobodys_trouble() {
     let store = site.node(1).store();
     let (chunk, _) = store.list(None, 1).unwrap()[0];
     let cipher = store.read(chunk, 3..4).await.unwrap();
-    for node in [3, 2, 1] {
-        assert_eq!(flip(&site.dir().join(format!("node-{node}/chunks")), &cipher[..32]), 1);
-    }
+    let stores = [3, 2, 1].map(|node| site.dir().join(format!("node-{node}/chunks")));
+    assert_eq!(flip_together(&stores, &cipher[..32]), 3);
     assert!(store.read(chunk, 3..4).await.is_err());
     assert_eq!(store.quarantined(), [chunk]);
     // Nobody can repair it, and nothing is lacking: it waits for its removal like the good copies.
