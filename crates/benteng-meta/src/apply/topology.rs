@@ -1,13 +1,13 @@
 //! The site, gateways, placement and the repair queue (rules O2, O3, S8).
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::witness;
+use benteng_host::{KvView, Visit, prefix_end, witness};
 use bytes::Bytes;
 
 use super::{Now, Step, removal};
 use crate::ids::*;
 use crate::row::*;
-use crate::{Answer, NewPart, Rejection, Result, Tx, key};
+use crate::{Answer, NewPart, Rejection, Result, Tx, codec, key};
 
 /// Chunks named by one repair command.
 pub const REPAIR_CHUNKS_MAX: usize = 1000;
@@ -114,8 +114,7 @@ pub(super) fn switch_if_ready(tx: &mut Tx<'_>, group: PlacementGroup) -> Result<
         // Before the queue is read: each deletion of a chunk that stands in it comes by here.
         return Ok(());
     }
-    let short = repairs(tx, group)?;
-    let lacking = short.iter().any(|(_, row)| row.missing.iter().any(|node| target.contains(node)));
+    let lacking = any_lacks(tx, group, &target)?;
     if !lacking || planted(Bug::SwitchWhileLacking) {
         // States that the move ended rightly, for the simulator (O3).
         witness("group_switched", group.0.into(), || u128::from(!all_filled || lacking));
@@ -128,10 +127,22 @@ pub(super) fn switch_if_ready(tx: &mut Tx<'_>, group: PlacementGroup) -> Result<
     Ok(())
 }
 
+/// Whether one of `nodes` lacks a chunk of the group. Stops at the first: while a node of the target is down the queue
+/// holds all that is written, and one command may ask for each of thousands of chunks (I7).
+fn any_lacks(tx: &Tx<'_>, group: PlacementGroup, nodes: &[NodeId]) -> Result<bool> {
+    let (prefix, mut lacks) = (key::repairs(group), Ok(false));
+    tx.scan(&prefix, &prefix_end(&prefix), &mut |_, value| {
+        lacks =
+            codec::decode(value).map(|row: RepairRow| row.missing.iter().any(|node| nodes.contains(node)));
+        if matches!(lacks, Ok(false)) { Visit::Continue(()) } else { Visit::Break(()) }
+    })?;
+    lacks
+}
+
 /// The repair queue of a group.
 pub(super) fn repairs(tx: &Tx<'_>, group: PlacementGroup) -> Result<Vec<(Bytes, RepairRow)>> {
     let prefix = key::repairs(group);
-    tx.range(&prefix, &benteng_host::prefix_end(&prefix), usize::MAX)
+    tx.range(&prefix, &prefix_end(&prefix), usize::MAX)
 }
 
 /// Leaves in the repair queue of a group what `holders` lack. Other nodes would never fetch it, nor say so.

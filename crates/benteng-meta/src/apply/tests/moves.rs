@@ -49,6 +49,21 @@ fn o3_a_move_ends_when_the_last_lacking_chunk_dies() {
     assert!(ended(&state, group));
 }
 
+#[test]
+fn i7_a_move_that_waits_reads_its_queue_up_to_the_first_chunk_that_the_target_lacks() {
+    let (mut state, group) = stuck_move();
+    let mut queue = |end: u8, row| state.0.insert([&key::repairs(group)[..], &[end]].concat().into(), row);
+    // Before that chunk one that only the old holder lacks, and behind it a row that fails its reader.
+    queue(0, codec::encode(&RepairRow { missing: vec![NodeId(3)], since: SiteTime(0) }));
+    queue(0xff, Bytes::new());
+    let since = query::placement(&state, group).expect("readable").since;
+    assert_eq!(
+        state.run(Command::Filled { node: NodeId(4), groups: vec![(group, since)] }),
+        Ok(Answer::Done)
+    );
+    assert!(!ended(&state, group));
+}
+
 /// Simulator, seed 19 of 2026-11-25: 1,020 groups stood in a move to where they were.
 #[test]
 fn o3_a_move_to_the_present_holders_in_another_order_ends_at_once() {
