@@ -15,7 +15,7 @@ use crate::rows::{self, Cursor};
 use crate::seats::SEATS;
 use crate::{Error, Result, repair};
 
-/// Rows per look at the state.
+/// Rows or chunks per look at the state.
 const PAGE: usize = 256;
 /// Chunks per batch.
 const BATCH: usize = 32;
@@ -100,14 +100,10 @@ async fn lacking(core: &Core, groups: &BTreeMap<PlacementGroup, StateSeq>) -> Re
     let mut cursor = Cursor::START;
     let mut lacking = 0;
     while cursor != Cursor::End {
-        // One row names up to 1,280.
-        for chunks in page(core, groups, &mut cursor).await?.chunks(PAGE) {
-            for chunk in chunks {
-                let here =
-                    core.copies.disk().stat(*chunk).map_err(|e| Error::Unavailable { why: e.to_string() })?;
-                lacking += u64::from(here.is_none());
-            }
-            tokio::task::yield_now().await;
+        for chunk in page(core, groups, &mut cursor).await? {
+            let here =
+                core.copies.disk().stat(chunk).map_err(|e| Error::Unavailable { why: e.to_string() })?;
+            lacking += u64::from(here.is_none());
         }
     }
     Ok(lacking)

@@ -1,9 +1,10 @@
 //! Every chunk that live rows name, page by page: what filling and the search for missing copies walk.
 
-use benteng_host::KvView;
+use benteng_host::{KvView, Visit, prefix_end};
 use benteng_meta::apply::chunks_of;
+use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::*;
-use benteng_meta::{BlobRow, Body, PartRow, key, query};
+use benteng_meta::{BlobRow, Body, PartRow, key};
 use bytes::Bytes;
 
 use crate::Result;
@@ -24,38 +25,56 @@ impl Cursor {
     pub(crate) const START: Cursor = Cursor::Blobs(None);
 }
 
-/// Attempts of at most `limit` rows behind `cursor`, and where to go on.
+/// Attempts behind `cursor`, and where to go on. A page ends with the row that brings it to `limit` chunks, each row
+/// counting for one at least: a row names up to 1,280, and whoever walks them looks each up (I7).
 pub(crate) fn page(view: &dyn KvView, cursor: &Cursor, limit: usize) -> Result<(Vec<Named>, Cursor)> {
     match cursor {
         Cursor::End => Ok((Vec::new(), Cursor::End)),
         Cursor::Blobs(after) => {
-            let table = key::table(key::Table::Blob);
-            let rows = query::page::<BlobRow>(view, &table, after.as_deref(), limit)?;
-            let next = match rows.last() {
-                Some((last, _)) if rows.len() == limit => Cursor::Blobs(Some(last.clone())),
-                _ => Cursor::Parts(None),
-            };
-            let named = rows.into_iter().filter_map(|(row_key, row)| match row.body {
-                // Parts of completed uploads stand in the table of parts.
-                Body::Inline(_) | Body::Multipart(_) => None,
-                Body::Single(part) => Some(Named::new(blob(&row_key)?, PartNumber(1), &part)),
-            });
-            Ok((named.collect(), next))
+            let (named, last) = page_of(view, key::Table::Blob, after.as_deref(), limit, of_blob)?;
+            Ok((named, if last.is_some() { Cursor::Blobs(last) } else { Cursor::Parts(None) }))
         }
         Cursor::Parts(after) => {
-            let table = key::table(key::Table::Part);
-            let rows = query::page::<PartRow>(view, &table, after.as_deref(), limit)?;
-            let next = match rows.last() {
-                Some((last, _)) if rows.len() == limit => Cursor::Parts(Some(last.clone())),
-                _ => Cursor::End,
-            };
-            let named = rows.into_iter().filter_map(|(row_key, row)| {
-                let number = PartNumber(u16::from_be_bytes(*row_key.last_chunk::<2>()?));
-                Some(Named::new(blob(&row_key)?, number, &row))
-            });
-            Ok((named.collect(), next))
+            let (named, last) = page_of(view, key::Table::Part, after.as_deref(), limit, of_part)?;
+            Ok((named, if last.is_some() { Cursor::Parts(last) } else { Cursor::End }))
         }
     }
+}
+
+/// A page of one table, and its last key unless the table ended first.
+fn page_of<R: Versioned>(
+    view: &dyn KvView,
+    table: key::Table,
+    after: Option<&[u8]>,
+    mut room: usize,
+    names: fn(&[u8], &R) -> Option<Named>,
+) -> benteng_meta::Result<(Vec<Named>, Option<Bytes>)> {
+    let table = key::table(table);
+    let from = after.map_or_else(|| table.to_vec(), |after| [after, &[0]].concat());
+    let (mut named, mut last) = (Vec::new(), Ok(None));
+    view.scan(&from, &prefix_end(&table), &mut |row_key, value| {
+        last = codec::decode(value).map(|row| {
+            let one = names(row_key, &row);
+            named.extend(one);
+            room = room.saturating_sub(one.map_or(1, |one| one.chunks.max(1) as usize));
+            (room == 0).then(|| Bytes::copy_from_slice(row_key))
+        });
+        if matches!(last, Ok(None)) { Visit::Continue(()) } else { Visit::Break(()) }
+    })?;
+    Ok((named, last?))
+}
+
+fn of_blob(row_key: &[u8], row: &BlobRow) -> Option<Named> {
+    match &row.body {
+        // Parts of completed uploads stand in the table of parts.
+        Body::Inline(_) | Body::Multipart(_) => None,
+        Body::Single(part) => Some(Named::new(blob(row_key)?, PartNumber(1), part)),
+    }
+}
+
+fn of_part(row_key: &[u8], row: &PartRow) -> Option<Named> {
+    let number = PartNumber(u16::from_be_bytes(*row_key.last_chunk::<2>()?));
+    Some(Named::new(blob(row_key)?, number, row))
 }
 
 /// An attempt that a live row names.
@@ -82,4 +101,36 @@ impl Named {
 fn blob(row_key: &[u8]) -> Option<BlobId> {
     let bytes = row_key.get(1..17)?.first_chunk::<16>()?;
     Some(BlobId(uuid::Uuid::from_bytes(*bytes)))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn i7_pages_name_every_chunk_once_and_end_with_the_row_that_fills_them(
+            sizes in proptest::collection::vec(0_u64..12, 0..30),
+            limit in 1_usize..20,
+        ) {
+            let (blob, mut rows, mut expected) = (BlobId::default(), BTreeMap::new(), Vec::new());
+            for (number, chunks) in (1..).map(PartNumber).zip(sizes) {
+                let (attempt, size, modified) = (Attempt(1), chunks << 22, SiteTime(0));
+                let row = PartRow { attempt, salt: [0; 32], size, md5: [0; 16], checksum: None, modified };
+                rows.insert(key::part(blob, Some(number)), codec::encode(&row));
+                expected.push(Named::new(blob, number, &row));
+            }
+            let (mut cursor, mut all) = (Cursor::START, Vec::new());
+            while cursor != Cursor::End {
+                let (named, next) = page(&rows, &cursor, limit).expect("readable");
+                let before_last = named.iter().rev().skip(1).flat_map(|one| one.chunks()).count();
+                proptest::prop_assert!(named.len() <= limit && before_last < limit);
+                all.extend(named);
+                cursor = next;
+            }
+            proptest::prop_assert_eq!(all, expected);
+        }
+    }
 }
