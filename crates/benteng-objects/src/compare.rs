@@ -21,8 +21,7 @@ const PAGE: usize = 256;
 const LOOK_MAX: usize = 20_000;
 /// Chunks of one page of a list.
 pub(crate) const LIST_MAX: usize = 1000;
-/// How long another node may take to go through its index.
-const DIGEST: Duration = Duration::from_secs(60);
+/// How long another node may take for one page.
 const ASK: Duration = Duration::from_secs(5);
 
 /// The chunks that a store has of a group: how many, and the sum (exclusive or) of their hashes.
@@ -99,17 +98,7 @@ pub(crate) async fn round(core: &Core) -> Result<u64> {
         if !core.copies.up(peer) {
             continue;
         }
-        let theirs = match core.copies.digests(peer, groups.clone(), DIGEST).await {
-            Ok(theirs) => theirs,
-            Err(e) => {
-                tracing::warn!(node = peer.0, error = %e, "digests are not compared in this round");
-                continue;
-            }
-        };
-        let own = digests(core, &groups).await.map_err(failed)?;
-        let pairs = groups.iter().zip(own.iter().zip(&theirs));
-        let differ: BTreeSet<PlacementGroup> =
-            pairs.filter(|(_, (own, theirs))| own != theirs).map(|(group, _)| *group).collect();
+        let differ = may_differ(core, peer, &groups).await?;
         metrics::counter!("benteng_objects_groups_compared_total").increment(groups.len() as u64);
         if !differ.is_empty() {
             // Often it is only what is being written now; the rows tell.
@@ -119,6 +108,25 @@ pub(crate) async fn round(core: &Core) -> Result<u64> {
         sleep(&*core.host.clock, core.limits.idle / 10).await;
     }
     Ok(found)
+}
+
+/// Those of `groups` whose digests are not known to be equal.
+async fn may_differ(
+    core: &Core,
+    peer: NodeId,
+    groups: &[PlacementGroup],
+) -> Result<BTreeSet<PlacementGroup>> {
+    let theirs = match core.copies.digests(peer, groups.to_vec(), core.limits.digests).await {
+        Ok(theirs) => theirs,
+        Err(e) => {
+            // A store may be too large for any deadline, round after round. A page of its list never is.
+            tracing::info!(node = peer.0, error = %e, "no digests came; the lists of all groups are compared");
+            return Ok(groups.iter().copied().collect());
+        }
+    };
+    let own = digests(core, groups).await.map_err(failed)?;
+    let pairs = groups.iter().zip(own.iter().zip(&theirs));
+    Ok(pairs.filter(|(_, (own, theirs))| own != theirs).map(|(group, _)| *group).collect())
 }
 
 /// Groups that are in their place and of which this node is the first holder, by their other holders.
@@ -151,7 +159,7 @@ async fn merge(core: &Core, peer: NodeId, groups: &BTreeSet<PlacementGroup>) -> 
                 match core.copies.list_of(peer, wanted, theirs.after, ASK).await {
                     Ok(page) => theirs.add(page),
                     Err(e) => {
-                        tracing::debug!(node = peer.0, error = %e, "lists are not merged to their end");
+                        tracing::warn!(node = peer.0, error = %e, "lists are not merged to their end");
                         break;
                     }
                 }

@@ -38,7 +38,9 @@ pub struct Limits {
     pub floor_void: Duration,
     /// Between two searches for orphans and for missing copies.
     pub sweep: Duration,
-    /// Chunks that one such search keeps in mind as orphans; the next goes on behind them.
+    /// How long another node may take for the digests of its store; then lists are compared, page by page.
+    pub digests: Duration,
+    /// Chunks that one search search keeps in mind as orphans; the next goes on behind them.
     pub orphans: usize,
     /// Time within which every stored byte is read again.
     pub scrub: Duration,
@@ -96,6 +98,7 @@ impl Default for Limits {
             floor_renewal: Duration::from_secs(120),
             floor_void: Duration::from_secs(600),
             sweep: Duration::from_secs(3600),
+            digests: Duration::from_secs(60),
             orphans: 10_000,
             scrub: Duration::from_secs(14 * 24 * 3600),
             removal_hurry_percent: 85,

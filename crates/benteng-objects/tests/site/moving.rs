@@ -275,7 +275,16 @@ async fn s8_two_nodes_acknowledge_what_both_have_and_grow_to_three_under_load() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn holders_of_a_group_find_by_comparing_what_one_of_them_lost() {
-    let site = Site::of(3).await;
+    comparing_finds_what_is_lost(&Site::of(3).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stores_whose_digests_take_too_long_are_still_compared() {
+    let site = Site::adjusted(3, |options| options.limits.digests = std::time::Duration::ZERO).await;
+    comparing_finds_what_is_lost(&site).await;
+}
+
+async fn comparing_finds_what_is_lost(site: &Site) {
     let objects = site.node(1).objects();
     let bucket = objects.create_bucket("data", "ani").await.unwrap();
     for n in 0..6 {
