@@ -1,13 +1,12 @@
 //! Whether a stored copy is what its writer sealed: checksums can lie, authentication cannot (I4).
 //! Every node has the keys, so repair copies only what authenticates.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
-use benteng_host::{KvView, compute, prefix_end};
+use benteng_host::{KvView, compute};
 use benteng_keys::Opener;
 use benteng_meta::ids::*;
-use benteng_meta::{BlobRow, Body, BucketRow, PartRow, UploadRow, codec, key, query};
+use benteng_meta::{BlobRow, Body, PartRow, query};
 use bytes::Bytes;
 
 use crate::Result;
@@ -24,34 +23,17 @@ pub(crate) struct Judge(Arc<Opener>);
 /// What judges copies of `chunk`; `None`: no live row names it.
 ///
 /// Errors: the state cannot be read, or a key is destroyed.
-pub(crate) fn judge(core: &Core, chunk: ChunkId) -> Result<Option<Judge>> {
+pub(crate) async fn judge(core: &Core, chunk: ChunkId) -> Result<Option<Judge>> {
     let view = core.group.local()?;
     let Some(row) = part(&*view, chunk)? else { return Ok(None) };
-    let Some((bucket, dek)) = wrapped_key(&*view, chunk.blob)? else { return Ok(None) };
-    let Some(bucket) = core.bucket_names.row(&*view, bucket)? else { return Ok(None) };
+    let Some((bucket, dek)) = wrapped_key(core, &view, chunk.blob).await? else { return Ok(None) };
+    let Some((_, bucket)) = core.buckets.find(&*core.host.tasks, &view, bucket.0).await? else {
+        return Ok(None);
+    };
     let key = core.keys.bucket_key(&*view, &bucket)?;
     let key = Keys::dek(&key, chunk.blob, &dek)?.part_key(chunk.part, row.attempt, &row.salt);
     let opener = Opener::new(key, chunk.blob, chunk.part, row.attempt, row.size);
     Ok(Some(Judge(Arc::new(opener))))
-}
-
-/// Rows of buckets are found by name, and a blob knows only the id: else each chunk would cost a reading of all.
-#[derive(Default)]
-pub(crate) struct BucketNames(Mutex<BTreeMap<BucketId, Bytes>>);
-
-impl BucketNames {
-    fn row(&self, view: &dyn KvView, id: BucketId) -> Result<Option<BucketRow>> {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Another bucket may have the name by now.
-        if let Some(row_key) = known.get(&id)
-            && let Some(row) = query::get::<BucketRow>(view, row_key)?.filter(|row| row.id == id)
-        {
-            return Ok(Some(row));
-        }
-        let all = query::all::<BucketRow>(view, key::Table::Bucket)?;
-        *known = all.iter().map(|(row_key, row)| (row.id, row_key.clone())).collect();
-        Ok(all.into_iter().map(|(_, row)| row).find(|row| row.id == id))
-    }
 }
 
 fn part(view: &dyn KvView, chunk: ChunkId) -> Result<Option<PartRow>> {
@@ -67,27 +49,15 @@ fn part(view: &dyn KvView, chunk: ChunkId) -> Result<Option<PartRow>> {
 }
 
 /// The bucket of a blob, or of an upload under way, and its wrapped key.
-fn wrapped_key(view: &dyn KvView, blob: BlobId) -> Result<Option<(BucketId, Bytes)>> {
-    if let Some(BlobRow { bucket, dek, .. }) = query::blob(view, blob)? {
+async fn wrapped_key(core: &Core, view: &Arc<dyn KvView>, blob: BlobId) -> Result<Option<(BucketId, Bytes)>> {
+    if let Some(BlobRow { bucket, dek, .. }) = query::blob(&**view, blob)? {
         return Ok(Some((bucket, dek)));
     }
-    // Uploads are found by bucket and key; those under way are few.
-    let table = key::table(key::Table::Upload);
-    let (mut found, mut failed) = (None, None);
-    view.scan(&table, &prefix_end(&table), &mut |row_key, value| {
-        if key::split_upload(row_key).is_none_or(|(_, upload)| upload != blob) {
-            return benteng_host::Visit::Continue(());
-        }
-        let bucket = row_key.get(1..17).and_then(|id| id.first_chunk::<16>());
-        match (bucket, codec::decode::<UploadRow>(value)) {
-            (Some(id), Ok(row)) => found = Some((BucketId(uuid::Uuid::from_bytes(*id)), row.dek)),
-            (None, _) => {}
-            (_, Err(e)) => failed = Some(e),
-        }
-        benteng_host::Visit::Break(())
-    })
-    .map_err(benteng_meta::Error::from)?;
-    failed.map_or(Ok(found), |e| Err(e.into()))
+    let upload = core.uploads.find(&*core.host.tasks, view, blob.0).await?;
+    Ok(upload.and_then(|(row_key, row)| {
+        let bucket = row_key.get(1..)?.first_chunk::<16>()?;
+        Some((BucketId(uuid::Uuid::from_bytes(*bucket)), row.dek))
+    }))
 }
 
 impl Judge {

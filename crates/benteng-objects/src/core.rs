@@ -7,9 +7,10 @@ use std::time::Duration;
 use benteng_consensus::Group;
 use benteng_host::{Host, Neighbours};
 use benteng_meta::ids::*;
+use benteng_meta::{BucketRow, UploadRow};
 
-use crate::authentic::BucketNames;
 use crate::budget::Budget;
+use crate::by_id::ById;
 use crate::copy::Copies;
 use crate::findings::Findings;
 use crate::floors::{Floor, Floors};
@@ -36,7 +37,8 @@ pub(crate) struct Core {
     pub(crate) slow_writers: Stragglers,
     pub(crate) slow_readers: Stragglers,
     pub(crate) seats: Seats,
-    pub(crate) bucket_names: BucketNames,
+    pub(crate) buckets: ById<BucketRow>,
+    pub(crate) uploads: ById<UploadRow>,
     pub(crate) keys: Keys,
     pub(crate) blob_ids: Neighbours,
     pub(crate) gateway: Gateway,

@@ -48,7 +48,9 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
     }
     let failed = |e: crate::Error| CopyError::Failed(e.to_string());
     // Died meanwhile, or its key did: then nobody wants it.
-    let Some(judge) = authentic::judge(core, chunk).map_err(failed)? else { return Ok(Healed::Unwanted) };
+    let Some(judge) = authentic::judge(core, chunk).await.map_err(failed)? else {
+        return Ok(Healed::Unwanted);
+    };
     let seated = seats::take(core, judge.plain_bytes(chunk)).await?;
     let disk = core.copies.disk();
     if is_good_here(core, chunk, &judge, suspicion).await? {

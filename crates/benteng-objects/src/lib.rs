@@ -17,6 +17,7 @@ mod authentic; // whether a copy is what its writer sealed
 mod body; // cuts a request body into chunks
 mod bucket; // buckets, listings, deletes
 mod budget; // admission by bytes
+mod by_id; // rows that stand under a name, by their id
 mod commit; // from stored chunks to a committed row
 mod compare; // holders of a group compare what they have
 mod copy; // one copy of a chunk, here or elsewhere

@@ -15,8 +15,8 @@ use benteng_meta::{Command, Doors, NodeRow, NodeState, Rejection, SiteRow};
 use benteng_rpc::{Rpc, Secure, Server, Service};
 use bytes::Bytes;
 
-use crate::authentic::BucketNames;
 use crate::budget::Budget;
+use crate::by_id::ById;
 use crate::copy::Copies;
 use crate::core::Core;
 use crate::disk::Disk;
@@ -201,7 +201,8 @@ impl Node {
             slow_writers: Stragglers::new("writes"),
             slow_readers: Stragglers::new("reads"),
             seats: Seats::default(),
-            bucket_names: BucketNames::default(),
+            buckets: ById::default(),
+            uploads: ById::default(),
             keys,
             gateway: Gateway::new(me),
             floors: Arc::new(Floors::default()),
