@@ -40,7 +40,7 @@ pub struct Limits {
     pub sweep: Duration,
     /// How long another node may take for the digests of its store; then lists are compared, page by page.
     pub digests: Duration,
-    /// Chunks that one search search keeps in mind as orphans; the next goes on behind them.
+    /// Chunks that one sweep keeps in mind as orphans; the next goes on behind them.
     pub orphans: usize,
     /// Time within which every stored byte is read again.
     pub scrub: Duration,
