@@ -6,6 +6,9 @@ BENTENG_CACHE="${BENTENG_CACHE:-$HOME/.cache/benteng}"
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${BENTENG_TARGET:-$BENTENG_CACHE/target}}"
 export PATH="$BENTENG_CACHE/tools/bin:$HOME/.cargo/bin:$PATH"
 mkdir -p "$BENTENG_CACHE"
+# By name, not by path: with another compiler in each checkout, each would compile RocksDB anew.
+PATH="$PATH:$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
+export CXX="${CXX:-unity-clang++}"
 
 as_root() {
   if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi
@@ -44,12 +47,12 @@ need_build_tools() {
   fi
 }
 
-# need_cargo_tool COMMAND CRATE VERSION: installs a cargo subcommand into the cache.
+# need_cargo_tool COMMAND CRATE VERSION: installs a cargo subcommand into the cache. Unoptimized: it works for seconds.
 need_cargo_tool() {
   cargo "$1" --version >/dev/null 2>&1 && return 0
   echo "building $2 $3 (once; kept in $BENTENG_CACHE/tools)"
-  CARGO_TARGET_DIR="$BENTENG_CACHE/tools/target" \
-    cargo install --quiet --locked "$2" --version "$3" --root "$BENTENG_CACHE/tools"
+  CARGO_TARGET_DIR="$BENTENG_CACHE/tools/target" CARGO_PROFILE_DEV_DEBUG=false \
+    cargo install --debug --quiet --locked "$2" --version "$3" --root "$BENTENG_CACHE/tools"
   rm -rf "$BENTENG_CACHE/tools/target"
 }
 
