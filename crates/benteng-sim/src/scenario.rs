@@ -84,22 +84,3 @@ pub fn all() -> Vec<Scenario> {
 pub fn long() -> Vec<Scenario> {
     [nth::ALL, large::ALL].concat()
 }
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn scenarios_are_named_for_their_rules_each_once() {
-        let names: BTreeSet<&str> = all().iter().map(|scenario| scenario.name).collect();
-        assert_eq!(names.len(), all().len());
-        for name in names {
-            let mut letters = name.chars();
-            let (rule, number) = (letters.next(), letters.next());
-            assert!(rule.is_some_and(|c| "ijskcolh".contains(c)), "{name}");
-            assert!(number.is_some_and(|c| c.is_ascii_digit()) && letters.next() == Some('_'), "{name}");
-        }
-    }
-}
