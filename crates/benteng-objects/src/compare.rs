@@ -99,10 +99,10 @@ pub(crate) async fn round(core: &Core) -> Result<u64> {
             continue;
         }
         let differ = may_differ(core, peer, &groups).await?;
-        metrics::counter!("benteng_objects_groups_compared_total").increment(groups.len() as u64);
+        let equal = groups.len() - differ.len();
+        metrics::counter!("benteng_objects_groups_compared_total").increment(equal as u64);
         if !differ.is_empty() {
             // Often it is only what is being written now; the rows tell.
-            metrics::counter!("benteng_objects_groups_differing_total").increment(differ.len() as u64);
             found += merge(core, peer, &differ).await?;
         }
         sleep(&*core.host.clock, core.limits.idle / 10).await;
@@ -168,7 +168,11 @@ async fn merge(core: &Core, peer: NodeId, groups: &BTreeSet<PlacementGroup>) -> 
             Step::PeerLacks(chunk) => lacking.entry(peer).or_default().push(chunk),
             Step::OwnLacks(chunk) => lacking.entry(core.me).or_default().push(chunk),
             Step::Both => {}
-            Step::End => break,
+            Step::End => {
+                metrics::counter!("benteng_objects_groups_compared_total").increment(groups.len() as u64);
+                metrics::counter!("benteng_objects_groups_differing_total").increment(groups.len() as u64);
+                break;
+            }
         }
         if lacking.values().any(|chunks| chunks.len() >= PAGE) {
             found += report(core, std::mem::take(&mut lacking)).await?;
