@@ -6,7 +6,7 @@ BENTENG_CACHE="${BENTENG_CACHE:-$HOME/.cache/benteng}"
 export CARGO_TARGET_DIR="${CARGO_TARGET_DIR:-${BENTENG_TARGET:-$BENTENG_CACHE/target}}"
 export PATH="$BENTENG_CACHE/tools/bin:$HOME/.cargo/bin:$PATH"
 mkdir -p "$BENTENG_CACHE"
-# By name, not by path: with another compiler in each checkout, each would compile RocksDB anew.
+# Compilers go by name, not by path: with other ones in each checkout, each would compile everything anew.
 PATH="$PATH:$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 export CXX="${CXX:-unity-clang++}"
 
@@ -92,6 +92,6 @@ need_trino() {
 # lint_while_building: clippy looks at our crates while they are compiled. `cargo clippy` would compile every dependency
 # a second time, for nothing but its types. Only for builds that are tested, not for those that serve.
 lint_while_building() {
-  RUSTC_WORKSPACE_WRAPPER="$(command -v clippy-driver)" || { echo "please install clippy: rustup component add clippy" >&2; return 1; }
-  export RUSTC_WORKSPACE_WRAPPER
+  command -v clippy-driver >/dev/null || { echo "please install clippy: rustup component add clippy" >&2; return 1; }
+  export RUSTC_WORKSPACE_WRAPPER=test-rustc
 }
