@@ -267,6 +267,8 @@ impl Notification {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::LazyLock;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -283,8 +285,10 @@ mod tests {
     const THREE: &str = "3081ae0201033011020420df2856020300ffe304010102010304353033040880000000010203040201010203144c4104036e6f630418a30dab787d42b804051784be25d07b51eb673a6166ff6cce0400305f041180001f8880a1d629036bae2a6b000000000400a74802042e569ab5020100020100303a300e06082b06010201010300430212673017060a2b06010603010104010006092b0601060301010503300f060a2b060102010202010107020107";
 
     fn trusted() -> Trusted {
-        let noc = User::new("noc", Signature::Sha256, b"rahasia-noc").expect("a long password");
-        Trusted::new(vec!["public".to_owned()], vec![noc])
+        // A key is the hash of a megabyte.
+        static NOC: LazyLock<User> =
+            LazyLock::new(|| User::new("noc", Signature::Sha256, b"rahasia-noc").expect("a long password"));
+        Trusted::new(vec!["public".to_owned()], vec![NOC.clone()])
     }
 
     fn read(datagram: &[u8]) -> Result<Notification, TrapError> {
