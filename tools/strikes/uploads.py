@@ -1,9 +1,13 @@
 """A node is replaced at a site where clients have begun many uploads and never ended them. Their parts were acknowledged:
-the new node must hold them all, and serve while it fetches them."""
+the new node must hold them all, and serve while it fetches them.
+
+One more copy of each part may not cost the site more processor time than it took to begin the uploads and store all three.
+Work that grows with uploads times parts breaks that on a fast machine as on a slow one."""
 
 import concurrent.futures, random, re, signal, time, urllib.parse
 
 from .cluster import Cluster
+from .process import cpu
 from .s3 import S3
 
 CLIENTS = 16
@@ -27,10 +31,12 @@ def run(binary, folder, options, draw):
 def strike(cluster, count, draw):
     s3 = S3(cluster)
     must(s3.request(cluster.nodes[0], "PUT", ""))
+    storing = Meter(cluster)
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
         shares = pool.map(lambda first: abandon(cluster, range(first, count, CLIENTS)), range(CLIENTS))
         uploads = [upload for share in shares for upload in share]
-    print(f"{count} uploads have a part each", flush=True)
+    budget = storing.seconds()
+    print(f"{count} uploads have a part each, for {budget:.0f} s of processor time", flush=True)
 
     leader = cluster.leader()
     lost = draw.choice([node for node in cluster.nodes if node != leader])
@@ -39,15 +45,18 @@ def strike(cluster, count, draw):
     cluster.forget(lost)
     began, slowest, breaches = time.monotonic(), 0.0, []
     cluster.start(fresh)
+    filling = Meter(cluster)
     while not cluster.healed():
         asked = time.monotonic()
         if asked - began > HEAL_MAX:
             return f"{count} uploads", [*breaches, f"the new node is not filled within {HEAL_MAX:.0f} s"]
+        if filling.seconds() > budget:
+            return f"{count} uploads", [*breaches, f"filling takes more than the {budget:.0f} s of processor time that storing took"]
         if (status := s3.request(fresh, "PUT", "meanwhile")[0]) != 200:
             breaches.append(f"the new node answers {status} after {asked - began:.0f} s")
         slowest = max(slowest, time.monotonic() - asked)
         time.sleep(0.2)
-    took = time.monotonic() - began
+    took, cost = time.monotonic() - began, filling.seconds() / budget
 
     held = next(node["disk"]["chunks"] for node in cluster.ask("status")["nodes"] if node["id"] == cluster.ids[fresh])
     if held != count:
@@ -57,7 +66,19 @@ def strike(cluster, count, draw):
         must(s3.request(fresh, "POST", key, f"<CompleteMultipartUpload>{part}</CompleteMultipartUpload>".encode(), upload))
         if must(s3.request(fresh, "GET", key))[1] != body(key):
             breaches.append(f"{key} has other bytes than its part had")
-    return f"{count} uploads; whole after {took:.0f} s, the slowest write through the new node {slowest:.1f} s", breaches
+    return (f"{count} uploads; whole after {took:.0f} s and {cost:.0%} of the processor time of storing them, "
+            f"the slowest write through the new node {slowest:.1f} s"), breaches
+
+
+class Meter:
+    """Processor time of the nodes that run now, from now on."""
+
+    def __init__(self, cluster):
+        self.pids = [cluster.processes[node].pid for node in cluster.nodes]
+        self.before = sum(map(cpu, self.pids))
+
+    def seconds(self):
+        return sum(map(cpu, self.pids)) - self.before
 
 
 def abandon(cluster, numbers):
