@@ -67,9 +67,9 @@ def run(binary, folder, options, draw):
             costs.append((at, used * 1000 / speed.last / operations(lines)))
             print(f"{at / 60:.1f} min: {told(lines)}; {samples.told()}; {speed.told()}, "
                   f"load {share:.0%}, an operation {costs[-1][1]:.2f} pieces", flush=True)
+        span = time.monotonic() - began
         over.set()
         scrubs.join(120)
-        span = time.monotonic() - began
         later = bearable(cluster, speed)
         load = statistics.median(shares[-speed.BACK:]) * statistics.mean(rates[name] * SHARE / later[name] for name in LOADS)
         drifts, flat = drift(rounds, span), samples.flat(span)
