@@ -19,3 +19,8 @@ def cpu(pid):
     """Seconds of CPU since it began."""
     fields = open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def taken_by(cluster):
+    """Seconds of processor time of all nodes so far."""
+    return sum(cpu(cluster.processes[node].pid) for node in cluster.nodes)

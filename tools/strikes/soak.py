@@ -17,7 +17,7 @@ import pathlib, statistics, subprocess, threading, time, zlib
 
 from .bench import bench, begin, end
 from .cluster import Cluster
-from .process import cpu, descriptors, memory
+from .process import descriptors, memory, taken_by
 
 SHARE = 0.7
 # Less of the peak in the end was too little load: the pieces of work did not say how fast the machine was.
@@ -127,11 +127,6 @@ def all_of(cluster, rates, breaches=None):
         if breaches is not None:
             breaches += [f"{name}: {error}" for error in errors]
     return found
-
-
-def taken_by(cluster):
-    """Seconds of processor time of all nodes so far."""
-    return sum(cpu(cluster.processes[node].pid) for node in cluster.nodes)
 
 
 def operations(lines):

@@ -7,7 +7,7 @@ Work that grows with uploads times parts breaks that on a fast machine as on a s
 import concurrent.futures, random, re, signal, time, urllib.parse
 
 from .cluster import Cluster
-from .process import cpu
+from .process import taken_by
 from .s3 import S3
 
 CLIENTS = 16
@@ -31,11 +31,11 @@ def run(binary, folder, options, draw):
 def strike(cluster, count, draw):
     s3 = S3(cluster)
     must(s3.request(cluster.nodes[0], "PUT", ""))
-    storing = Meter(cluster)
+    before = taken_by(cluster)
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
         shares = pool.map(lambda first: abandon(cluster, range(first, count, CLIENTS)), range(CLIENTS))
         uploads = [upload for share in shares for upload in share]
-    budget = storing.seconds()
+    budget = taken_by(cluster) - before
     print(f"{count} uploads have a part each, for {budget:.0f} s of processor time", flush=True)
 
     leader = cluster.leader()
@@ -45,18 +45,18 @@ def strike(cluster, count, draw):
     cluster.forget(lost)
     began, slowest, breaches = time.monotonic(), 0.0, []
     cluster.start(fresh)
-    filling = Meter(cluster)
+    before = taken_by(cluster)
     while not cluster.healed():
         asked = time.monotonic()
         if asked - began > HEAL_MAX:
             return f"{count} uploads", [*breaches, f"the new node is not filled within {HEAL_MAX:.0f} s"]
-        if filling.seconds() > budget:
+        if taken_by(cluster) - before > budget:
             return f"{count} uploads", [*breaches, f"filling takes more than the {budget:.0f} s of processor time that storing took"]
         if (status := s3.request(fresh, "PUT", "meanwhile")[0]) != 200:
             breaches.append(f"the new node answers {status} after {asked - began:.0f} s")
         slowest = max(slowest, time.monotonic() - asked)
         time.sleep(0.2)
-    took, cost = time.monotonic() - began, filling.seconds() / budget
+    took, cost = time.monotonic() - began, (taken_by(cluster) - before) / budget
 
     held = next(node["disk"]["chunks"] for node in cluster.ask("status")["nodes"] if node["id"] == cluster.ids[fresh])
     if held != count:
@@ -68,17 +68,6 @@ def strike(cluster, count, draw):
             breaches.append(f"{key} has other bytes than its part had")
     return (f"{count} uploads; whole after {took:.0f} s and {cost:.0%} of the processor time of storing them, "
             f"the slowest write through the new node {slowest:.1f} s"), breaches
-
-
-class Meter:
-    """Processor time of the nodes that run now, from now on."""
-
-    def __init__(self, cluster):
-        self.pids = [cluster.processes[node].pid for node in cluster.nodes]
-        self.before = sum(map(cpu, self.pids))
-
-    def seconds(self):
-        return sum(map(cpu, self.pids)) - self.before
 
 
 def abandon(cluster, numbers):
