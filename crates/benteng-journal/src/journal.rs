@@ -313,7 +313,7 @@ impl Journal {
     /// Reads live segments from the device, from `mark` on, their headers and every record that is durable, and holds them
     /// against their checksums (I4). Returns after about `budget` bytes (at least 1), or at the end of a segment. Raw
     /// bodies are left out if their reader has checksums of its own. The end is reached once the segments that were
-    /// released meanwhile have had their last reading.
+    /// released meanwhile have had their last reading; those begun after the first call are left to the next pass.
     ///
     /// Errors: `Damaged` at the first byte that is wrong or cannot be read, to go on behind its segment; `Io`.
     pub async fn verify(&self, mark: Mark, budget: u64, raw: RawBodies<'_>) -> Result<Verified, Error> {

@@ -32,6 +32,8 @@ pub struct Mark {
     behind: SegmentNo,
     /// The next one, if a part of it was read.
     within: Option<Within>,
+    /// The newest segment at the first call, and the last one to be read: the writer may be faster for ever.
+    last: Option<SegmentNo>,
 }
 
 /// Where a walk through a segment goes on.
@@ -45,7 +47,7 @@ struct Within {
 impl Mark {
     /// Behind the segment of this number.
     pub fn behind(segment: u64) -> Mark {
-        Mark { behind: SegmentNo(segment), within: None }
+        Mark { behind: SegmentNo(segment), ..Mark::default() }
     }
 
     /// Number of the last segment that was read to its end; 0: none was.
@@ -71,10 +73,13 @@ impl Table {
         budget: u64,
         raw: RawBodies<'_>,
     ) -> Result<Verified, Error> {
+        let last = mark.last.unwrap_or_else(|| self.newest());
         let live = self.all().into_iter().find(|segment| segment.number > mark.behind);
         // Held to the end: its file is not recycled under this read.
-        let Some(segment) = live else { return Ok(Verified::default()) };
-        self.verify_within(segment.extent().0, mark, budget, raw).await
+        let Some(segment) = live.filter(|segment| segment.number <= last) else {
+            return Ok(Verified::default());
+        };
+        self.verify_within(segment.extent().0, Mark { last: Some(last), ..mark }, budget, raw).await
     }
 
     /// The same in one segment, live or released.
@@ -104,7 +109,9 @@ impl Table {
             let at = walk.at();
             let unread = |e| Error::Io(e).or_damaged(number, at);
             match walk.next().await.map_err(unread)? {
-                Step::End => return Ok(Verified { bytes, next: Some(Mark::behind(number.0)) }),
+                Step::End => {
+                    return Ok(Verified { bytes, next: Some(Mark { behind: number, within: None, ..mark }) });
+                }
                 Step::Bad(why) => return Err(Error::damaged(number, walk.at(), why)),
                 Step::Record(found) => {
                     let (stored, body) = (found.header.stored_len(), u64::from(found.header.body_len));

@@ -121,6 +121,25 @@ fn j2_corrupt_sealed_segment_is_damage() {
 }
 
 #[test]
+fn i4_a_verification_ends_though_more_is_written_than_it_reads() {
+    Bench::new(52).boot(async |journal, _, _| {
+        append(&journal, "a").await;
+        let last = journal.roll().await.expect("rolls");
+        let (mut mark, mut bytes) = (Mark::default(), 0);
+        for step in 0.. {
+            let done = journal.verify(mark, 1, RawBodies::Read).await.expect("sound");
+            let Some(next) = done.next else { break };
+            assert!(step < 20, "it follows the writer: {next:?}");
+            (mark, bytes) = (next, bytes + done.bytes);
+            append(&journal, "b").await;
+            journal.roll().await.expect("rolls");
+        }
+        let were_there = journal.segments().into_iter().filter(|segment| segment.number <= last);
+        assert_eq!(bytes, were_there.map(|segment| segment.end).sum::<u64>());
+    });
+}
+
+#[test]
 fn i4_a_running_journal_finds_any_flipped_bit_in_its_segments_and_its_watermark() {
     let bench = Bench::new(51);
     bench.boot(async |journal, _, _| {

@@ -23,6 +23,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i4_rot_beside_the_chunks_is_found_and_mended", &[Bug::ScrubBlind], rot_beside_the_chunks)
         .with(scrubbing),
     Scenario::new("i4_rot_in_a_row_that_nobody_reads", &[Bug::ScrubBlind], rot_in_a_row).with(scrubbing),
+    Scenario::new("i4_a_scrub_ends_while_the_log_outruns_it", &[], the_log_outruns_it).with(outrun),
     Scenario::new("s6_rot_in_a_row_of_the_only_node", &[], rot_at_the_only_voter).with(alone),
     Scenario::new("i4_copies_that_only_authentication_tells", &[], copies_that_only_authentication_tells),
     Scenario::new("i4_a_chunk_that_is_gone_everywhere", &[], a_chunk_that_is_gone_everywhere),
@@ -36,6 +37,10 @@ fn scrubbing() -> Plan {
 
 fn alone() -> Plan {
     Plan { founders: 1, log_keep: 10, ..scrubbing() }
+}
+
+fn outrun() -> Plan {
+    Plan { scrub: Plan::calm().scrub, ..alone() }
 }
 
 fn small_chunk_segments() -> Plan {
@@ -111,6 +116,23 @@ fn rot_beside_the_chunks(stage: &mut Stage) -> Played {
     stage.restart(one)?;
     stage.until("it serves again", 30, |stage| stage.site.node(one).is_some())?;
     stage.reads(one, "kunci", 700)
+}
+
+/// A pass that waits for the log's end comes neither to the state nor to the chunks again.
+fn the_log_outruns_it(stage: &mut Stage) -> Played {
+    // With its rests the scrub reads less than a segment a second, and two are written.
+    let slow = Duration::from_millis(50);
+    stage.machine(1)?.disk.set_read_latency(slow..=slow);
+    let objects = stage.node(1)?.objects();
+    let pass = stage.run(async move { objects.scrub(NodeId(1)).await.map_err(|e| e.to_string()) })??;
+    for round in 0..80 {
+        if stage.node(1)?.scrubbed() >= pass {
+            return Ok(());
+        }
+        stage.put_many(1, 20 * round..20 * (round + 1), 7000)?;
+        stage.ms(500)?;
+    }
+    broken!("I4: the scrub does not end while clients write")
 }
 
 /// Reader and scrub meet it: one object is lost, and not the site (decision 0028).
