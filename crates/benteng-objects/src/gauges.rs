@@ -17,7 +17,8 @@ pub(crate) fn set(core: &Core) -> Result<()> {
     drop(view);
     let scrub = core.scrubbing.report(core.copies.disk().written(), &core.group.status());
     let now = core.group.site_time();
-    let since = scrub.last_ended.map(|at| now.0.saturating_sub(at.0).max(0) / 1_000_000);
+    // A first pass that never ends is late, too.
+    let since = scrub.last_ended.or(scrub.started).map(|at| now.0.saturating_sub(at.0).max(0) / 1_000_000);
     let gauges = [
         ("benteng_site_chunks_short", short as f64),
         ("benteng_site_groups_moving", moving as f64),

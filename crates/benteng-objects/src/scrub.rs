@@ -2,6 +2,8 @@
 //! ordered store. Chunks that fail their checksums are queued for repair; log and store are mended by the group
 //! (`benteng_consensus`). Where a pass stands outlives the process.
 
+mod pace; // how much is read when
+
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,22 +18,15 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
+use self::pace::{APART, Slice, Standing};
 use crate::copy::CopyError;
 use crate::core::Core;
 use crate::heal;
 use crate::loops::alive;
 use crate::wire::ScrubReport;
 
-/// From the beginning of a slice to that of the next, unless somebody asked for a pass now.
-const PAUSE: Duration = Duration::from_secs(10);
-/// Least bytes of a slice: one chunk.
-const SLICE_MIN: u64 = 5 << 20;
 /// Least bytes that are read without a rest.
 const STEP: u64 = 256 << 10;
-/// A pass that was asked for rests so many times as long as a step took: all nodes are asked at once, and requests go on.
-const REST: u32 = 19;
-/// Between two slices at least.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Log and store are small beside the chunks and are read again so many times within the period at most.
 const LOG_PASSES: i64 = 4;
 /// Where a pass is kept beside the store's index.
@@ -214,7 +209,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     alive(&core).await;
     let mut took = Duration::ZERO;
     loop {
-        let (budget, pause) = pace(&core, took);
+        let Slice { pause, budget, rests } = standing(&core).next(took);
         if core.scrubbing.pass().asked {
             sleep(&*core.host.clock, pause).await;
         } else {
@@ -225,7 +220,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             }
         }
         let began = core.host.clock.now();
-        if let Err(e) = slice(&core, budget).await {
+        if let Err(e) = slice(&core, budget, rests).await {
             tracing::warn!(error = %e, "a slice of the scrub failed; it goes on");
             // The index of the chunks lies in the ordered store: damage there must not hide behind its own errors.
             if let Err(e) = read_store(&core, budget).await {
@@ -263,21 +258,17 @@ fn recall(core: &Core) {
     }
 }
 
-/// Bytes of the next slice, and how long to wait before it, after one that `took` so long.
-fn pace(core: &Core, took: Duration) -> (u64, Duration) {
-    let whole = core.copies.disk().written().saturating_add(core.group.status().log_bytes);
-    if core.scrubbing.pass().asked {
-        let budget = SLICE_MIN.min(whole.max(1));
-        let micros = budget.saturating_mul(1_000_000) / core.rates().scrub;
-        return (budget, Duration::from_micros(micros));
+fn standing(core: &Core) -> Standing {
+    let pass = core.scrubbing.pass();
+    // Not since this pass began: what one that was broken off for it had left waits for longer.
+    let age = pass.last_ended.or(pass.started).map_or(0, |at| core.group.site_time().0.saturating_sub(at.0));
+    Standing {
+        whole: core.copies.disk().written().saturating_add(core.group.status().log_bytes),
+        read: pass.bytes,
+        age: Duration::from_micros(u64::try_from(age).unwrap_or(0)),
+        period: core.limits.scrub,
+        asked_rate: pass.asked.then(|| core.rates().scrub),
     }
-    steady(whole, core.limits.scrub, took)
-}
-
-/// As [`pace`], so that `whole` is read in three quarters of `period`: the rest is for the ordered store, and for being down.
-fn steady(whole: u64, period: Duration, took: Duration) -> (u64, Duration) {
-    let slices = (period.as_secs() / 4 * 3 / PAUSE.as_secs()).max(1);
-    (whole.div_ceil(slices).max(SLICE_MIN), PAUSE.saturating_sub(took).max(PAUSE_MIN))
 }
 
 /// What one step has read.
@@ -287,13 +278,14 @@ struct Step {
     over: bool,
 }
 
-/// Reads about `budget` bytes, in as many steps as that takes.
-async fn slice(core: &Core, budget: u64) -> Result<(), CopyError> {
+/// Reads about `budget` bytes, in as many steps as that takes, each with a rest of `rests` times its own time.
+async fn slice(core: &Core, budget: u64, rests: u32) -> Result<(), CopyError> {
     let (asked, mut left) = (core.scrubbing.asked.load(Ordering::Relaxed), budget);
+    // Cleaning waits for the slice; what is left of it is made up for.
+    let until = core.host.clock.now() + APART;
     loop {
         let began = core.host.clock.now();
-        let pass = core.scrubbing.pass();
-        let step = match pass.part {
+        let step = match core.scrubbing.pass().part {
             Part::Chunks => chunks(core, left.min(STEP), asked).await?,
             Part::Segments(mark) => segments(core, mark, left.min(STEP), asked).await?,
             Part::Log(mark) => log(core, mark, left.min(STEP), asked).await?,
@@ -301,11 +293,11 @@ async fn slice(core: &Core, budget: u64) -> Result<(), CopyError> {
         };
         metrics::counter!("benteng_objects_scrubbed_bytes_total").increment(step.bytes);
         left = left.saturating_sub(step.bytes);
-        if pass.asked {
+        if rests > 0 {
             let took = core.host.clock.now().since(began);
-            rest(&*core.host.clock, took * REST).await;
+            rest(&*core.host.clock, took * rests).await;
         }
-        if step.over || left == 0 {
+        if step.over || left == 0 || core.host.clock.now() >= until {
             break;
         }
     }
@@ -414,19 +406,6 @@ mod tests {
         assert_eq!(scrubbing.pass().after, None);
         let kept = codec::encode(&scrubbing.pass());
         assert_eq!(codec::decode::<Pass>(&kept).ok(), Some(scrubbing.pass()), "it outlives the process");
-    }
-
-    /// Found by reading: the time of reading came on top of the period, two days and more for such a disk.
-    #[test]
-    fn i4_a_large_slow_disk_is_read_within_the_period() {
-        let (whole, period, rate) = (20_u64 << 40, Duration::from_hours(14 * 24), 100 << 20);
-        let (mut read, mut passed, mut took) = (0, Duration::ZERO, Duration::ZERO);
-        while read < whole {
-            let (bytes, pause) = steady(whole, period, took);
-            took = Duration::from_millis(bytes * 1000 / rate);
-            (read, passed) = (read + bytes, passed + pause + took);
-        }
-        assert!(period / 2 < passed && passed < period / 5 * 4, "{passed:?}");
     }
 
     #[test]
