@@ -21,5 +21,5 @@ def test_a_strike_without_room_takes_none(tmp_path):
 
 def test_a_site_that_does_not_start_names_its_log(tmp_path):
     said = refusal(tmp_path, "listing")
-    (log,) = tmp_path.glob("*/site.log")
+    (log,) = tmp_path.glob("**/site.log")
     assert str(log) in said

@@ -1,7 +1,11 @@
 """Buckets of 2,000, 20,000 and 200,000 objects are listed page by page, with a delimiter too: a page of a large bucket
-costs what one of a small bucket costs."""
+costs what one of a small bucket costs.
 
-import re, statistics, time, urllib.parse
+A virtual machine's speed changes by more than the limit from one second to the next. So the small bucket is on a site of its
+own, which never holds more, and the two sites are asked in turn. What the large site's merges take of the machine slows both.
+"""
+
+import contextlib, re, statistics, time, urllib.parse
 
 from .bench import bench
 from .process import cpu
@@ -9,78 +13,121 @@ from .s3 import S3
 from .site import Site
 
 SIZES = (2_000, 20_000, 200_000)
-# Of a page's time and CPU in the largest bucket, to those in the smallest.
+# Of a page's time and CPU in a bucket, to those on the small site.
 GROWTH_MAX = 1.5
-# Each listing is repeated until so many pages were looked at and so many seconds have passed: the kernel counts a process's
-# time in steps of 10 ms, and 60 small pages take five of them.
+# Each listing is repeated until so many pages were looked at and so many seconds were spent on it: the kernel counts a
+# process's time in steps of 10 ms, and 60 small pages take five of them.
 PAGES = 60
 SECONDS = 3.0
+# Seconds of one site's turn: pages enough that most find the processor's caches as if the site were alone.
+TURN = 0.05
 # The time of a page is taken right after the upload. CPU is that of the nodes, which still merge what came: it is taken when
 # they need less than this without a listing.
 IDLE_CPU, IDLE_WITHIN = 0.1, 120.0
+# Those first that suffer most from tables which are not merged yet.
 WAYS = {
-    "flat, pages of 1,000": {"max-keys": "1000"},
     "delimiter, pages of 16": {"max-keys": "16", "delimiter": "/"},
     "delimiter within a prefix, pages of 5": {"max-keys": "5", "delimiter": "1", "prefix": "8"},
+    "flat, pages of 1,000": {"max-keys": "1000"},
 }
 
 
 def run(binary, folder, options, draw):
-    site, breaches, costs = Site(binary, folder), [], {}
-    try:
+    breaches, told = [], {way: [] for way in WAYS}
+    with site_in(binary, folder / "small") as small, site_in(binary, folder / "large") as large:
+        fill(small, SIZES[0])
         for size in [n for n in SIZES if n <= options.objects]:
-            bucket = f"list-{size}"
-            # Keys lie in 256 folders, spread like those of real objects.
-            bench(site, "put", "--bucket", bucket, "--size", "64", "--concurrency", "32", "--requests", str(size),
-                  "--seconds", "600", "--keep", "--prefix", "")
-            fresh, pids = {way: pages(site, bucket, query) for way, query in WAYS.items()}, nodes(site)
-            site.wait("the nodes rest", IDLE_WITHIN, lambda: cpu_in_a_second(pids) < IDLE_CPU)
-            for way, query in WAYS.items():
-                (found, milliseconds, _), (*_, busy) = fresh[way], pages(site, bucket, query)
-                costs.setdefault(way, {})[size] = (milliseconds, busy)
-                print(f"{size} objects, {way}: {milliseconds:.2f} ms and {busy:.2f} ms of CPU a page", flush=True)
-                if way.startswith("flat") and found != size:
-                    breaches.append(f"{size} objects were put, {found} are listed")
-        for way, by_size in costs.items():
-            small, large = by_size[min(by_size)], by_size[max(by_size)]
-            for what, before, after in zip(("time", "CPU"), small, large):
-                if after > before * GROWTH_MAX:
-                    breaches.append(f"{way}: the {what} of a page grew from {before:.2f} to {after:.2f} ms")
-        told = "; ".join(f"{way}: " + ", ".join(f"{n} {ms:.2f} ms" for n, (ms, _) in by_size.items())
-                         for way, by_size in costs.items())
-        return f"{told} a page", breaches
+            fill(large, size)
+            def listed():
+                return {way: in_turn(Listing(small, SIZES[0], query), Listing(large, size, query)) for way, query in WAYS.items()}
+            fresh = listed()
+            for site in (large, small):
+                site.wait("the nodes rest", IDLE_WITHIN, lambda: cpu_in_a_second(site) < IDLE_CPU)
+            rested = listed()
+            for way in WAYS:
+                costs = {"time": [one.time_ms() for one in fresh[way]], "CPU": [one.cpu_ms() for one in rested[way]]}
+                for what, (base, cost) in costs.items():
+                    line = f"{size} objects, {way}: {what} of a page {cost:.2f} ms, on the small site {base:.2f}"
+                    print(line, flush=True)
+                    if cost > base * GROWTH_MAX:
+                        breaches.append(line)
+                told[way].append(f"{size} " + " and ".join(f"{cost / base:.2f}" for base, cost in costs.values()))
+                if way.startswith("flat") and fresh[way][1].found != size:
+                    breaches.append(f"{size} objects were put, {fresh[way][1].found} are listed")
+    ratios = "; ".join(f"{way}: {', '.join(sizes)}" for way, sizes in told.items())
+    return f"time and CPU of a page to those on the small site: {ratios}", breaches
+
+
+@contextlib.contextmanager
+def site_in(binary, folder):
+    folder.mkdir()
+    site = Site(binary, folder)
+    try:
+        yield site
     finally:
         site.stop()
 
 
-def pages(site, bucket, query):
-    """Lists a bucket again and again; returns (keys and groups found, median ms of a page, ms of CPU of a page)."""
-    s3, node, times, pids = S3(site, bucket=bucket), site.nodes[0], [], nodes(site)
-    began, until = sum(map(cpu, pids)), time.monotonic() + SECONDS
-    while len(times) < PAGES or time.monotonic() < until:
-        found, token = 0, None
-        while True:
-            arguments = {"list-type": "2", **query, **({"continuation-token": token} if token else {})}
-            text = "&".join(f"{urllib.parse.quote(k, safe='')}={urllib.parse.quote(v, safe='')}"
-                            for k, v in sorted(arguments.items()))
-            at = time.monotonic()
-            status, _, body = s3.request(node, "GET", "", query=text)
-            times.append(1000 * (time.monotonic() - at))
-            if status != 200:
-                raise SystemExit(f"a page is refused: {status} {body[:300]!r}")
-            found += body.count(b"<Contents>") + body.count(b"<CommonPrefixes>")
-            token = re.search(rb"<NextContinuationToken>(.+?)</NextContinuationToken>", body)
-            if not token:
-                break
-            token = token[1].decode()
-    return found, statistics.median(times), 1000 * (sum(map(cpu, pids)) - began) / len(times)
+def fill(site, size):
+    """Makes the bucket of so many objects. Keys lie in 256 folders, spread like those of real objects."""
+    bench(site, "put", "--bucket", f"list-{size}", "--size", "64", "--concurrency", "32", "--requests", str(size),
+          "--seconds", "600", "--keep", "--prefix", "")
 
 
-def cpu_in_a_second(pids):
-    began = sum(map(cpu, pids))
+def in_turn(*listings):
+    while not all(listing.is_enough() for listing in listings):
+        for listing in listings:
+            listing.turn()
+    return listings
+
+
+class Listing:
+    """A bucket that is listed again and again."""
+
+    def __init__(self, site, size, query):
+        # The leader on both sites: a follower has a longer way.
+        self.site, self.node, self.s3, self.query = site, site.leader(), S3(site, bucket=f"list-{size}"), query
+        self.times, self.busy, self.token = [], 0.0, None
+        # Keys and groups of the last whole listing, and of this one so far.
+        self.found, self.lines = None, 0
+
+    def turn(self):
+        began, until = taken_by(self.site), time.monotonic() + TURN
+        while time.monotonic() < until:
+            self.page()
+        self.busy += taken_by(self.site) - began
+
+    def page(self):
+        arguments = {"list-type": "2", **self.query, **({"continuation-token": self.token} if self.token else {})}
+        text = urllib.parse.urlencode(sorted(arguments.items()), quote_via=urllib.parse.quote)
+        at = time.monotonic()
+        status, _, body = self.s3.request(self.node, "GET", "", query=text)
+        self.times.append(time.monotonic() - at)
+        if status != 200:
+            raise SystemExit(f"a page is refused: {status} {body[:300]!r}")
+        self.lines += body.count(b"<Contents>") + body.count(b"<CommonPrefixes>")
+        token = re.search(rb"<NextContinuationToken>(.+?)</NextContinuationToken>", body)
+        self.token = token and token[1].decode()
+        if not token:
+            self.found, self.lines = self.lines, 0
+
+    def is_enough(self):
+        return self.found is not None and len(self.times) >= PAGES and sum(self.times) >= SECONDS
+
+    def time_ms(self):
+        """Median of the pages."""
+        return 1000 * statistics.median(self.times)
+
+    def cpu_ms(self):
+        """Of all nodes, for one page."""
+        return 1000 * self.busy / len(self.times)
+
+
+def cpu_in_a_second(site):
+    began = taken_by(site)
     time.sleep(1.0)
-    return sum(map(cpu, pids)) - began
+    return taken_by(site) - began
 
 
-def nodes(site):
-    return [int(site.env[f"BENTENG_NODE_{node}_PID"]) for node in site.nodes]
+def taken_by(site):
+    return sum(cpu(int(site.env[f"BENTENG_NODE_{node}_PID"])) for node in site.nodes)
