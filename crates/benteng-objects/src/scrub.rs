@@ -141,8 +141,8 @@ impl Pass {
 #[derive(Default)]
 pub(crate) struct Scrubbing {
     pass: Mutex<Pass>,
-    /// The key of the ordered store that was read last.
-    store_after: Mutex<Option<Bytes>>,
+    /// The key of the ordered store that was read last, and the bytes that were read up to it.
+    store_after: Mutex<Option<(Bytes, u64)>>,
     /// Grows with each pass that is asked for: a slice of an older one does not count any more.
     asked: AtomicU64,
     wake: Notify,
@@ -370,11 +370,11 @@ async fn log(core: &Core, mark: Mark, budget: u64, asked: u64) -> Result<Step, C
 /// Reads the next stretch of the ordered store. Returns its bytes, and whether its end was reached.
 async fn read_store(core: &Core, budget: u64) -> Result<(u64, bool), CopyError> {
     let position = || core.scrubbing.store_after.lock().unwrap_or_else(PoisonError::into_inner);
-    let after = position().clone();
-    let read = core.group.scrub_store(after, budget).await;
+    let (after, so_far) = position().clone().map_or((None, 0), |(key, bytes)| (Some(key), bytes));
+    let read = core.group.scrub_store(after, pace::of_store(budget, so_far)).await;
     let done = read.map_err(|e| CopyError::Failed(e.to_string()))?;
     let ended = done.next.is_none();
-    *position() = done.next;
+    *position() = done.next.map(|key| (key, so_far + done.bytes));
     Ok((done.bytes, ended))
 }
 
