@@ -1,8 +1,8 @@
 """Buckets of 2,000, 20,000 and 200,000 objects are listed page by page, with a delimiter too: a page of a large bucket
 costs what one of a small bucket costs.
 
-A virtual machine's speed changes by more than the limit from one second to the next. So the small bucket is on a site of its
-own, which never holds more, and the two sites are asked in turn. What the large site's merges take of the machine slows both.
+It is held against two: the same site's smallest bucket minutes before, which also shows merges that slow the whole machine,
+and the machine's own changes of speed; and a small site that is asked in turn, which shows the bucket's part alone.
 """
 
 import contextlib, re, statistics, time, urllib.parse
@@ -13,7 +13,7 @@ from .s3 import S3
 from .site import Site
 
 SIZES = (2_000, 20_000, 200_000)
-# Of a page's time and CPU in a bucket, to those on the small site.
+# Of a page's time and CPU in a bucket, to each of the two.
 GROWTH_MAX = 1.5
 # Each listing is repeated until so many pages were looked at and so many seconds were spent on it: the kernel counts a
 # process's time in steps of 10 ms, and 60 small pages take five of them.
@@ -33,7 +33,7 @@ WAYS = {
 
 
 def run(binary, folder, options, draw):
-    breaches, told = [], {way: [] for way in WAYS}
+    breaches, first, told = [], {}, {way: [] for way in WAYS}
     with site_in(binary, folder / "small") as small, site_in(binary, folder / "large") as large:
         fill(small, SIZES[0])
         for size in [n for n in SIZES if n <= options.objects]:
@@ -47,9 +47,10 @@ def run(binary, folder, options, draw):
             for way in WAYS:
                 costs = {"time": [one.time_ms() for one in fresh[way]], "CPU": [one.cpu_ms() for one in rested[way]]}
                 for what, (base, cost) in costs.items():
-                    line = f"{size} objects, {way}: {what} of a page {cost:.2f} ms, on the small site {base:.2f}"
+                    before = first.setdefault((way, what), cost)
+                    line = f"{size} objects, {way}: {what} of a page {cost:.2f} ms, at first {before:.2f}, on the small site {base:.2f}"
                     print(line, flush=True)
-                    if cost > base * GROWTH_MAX:
+                    if cost > min(before, base) * GROWTH_MAX:
                         breaches.append(line)
                 told[way].append(f"{size} " + " and ".join(f"{cost / base:.2f}" for base, cost in costs.values()))
                 if way.startswith("flat") and fresh[way][1].found != size:
