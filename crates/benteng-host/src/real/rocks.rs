@@ -4,9 +4,11 @@
 //! writes, and another one flushes.
 
 mod chore; // a thread that takes turns while a store is open
+mod detours; // merges where scans work in vain
 mod free; // merged tables: a last reading, and their room given back at a pace
 mod manifest; // the list of tables, checked before RocksDB trusts it
 mod pace; // merges as slow as keeps up
+mod scan; // walks through a range of keys
 mod settings; // how RocksDB is set, and why
 mod succession; // what becomes of a damaged store
 mod table; // one table's file against its checksums
@@ -17,13 +19,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rocksdb::{
-    DB, DBPinnableSlice, DBRawIterator, FlushOptions, ReadOptions, Snapshot, WriteBatch, WriteOptions,
-};
+use rocksdb::{DB, DBPinnableSlice, FlushOptions, Snapshot, WriteBatch, WriteOptions};
 
 use self::chore::Chore;
+use self::detours::{Detours, Merger};
 use self::free::Held;
 use self::pace::MergePace;
+use self::scan::Scan;
 pub use self::settings::RocksOptions;
 use self::settings::{SUCCESSOR, database_options};
 use super::pool::{Pace, Pool};
@@ -38,18 +40,17 @@ const OP_OVERHEAD: usize = 12;
 /// Batches up to this are written by whoever asks for it.
 const SMALL_BYTES: usize = 128 << 10;
 const SMALL_OPS: usize = 256;
-/// What a skip scan reads behind a block that the cache lacks. Left to itself, RocksDB takes seeks into neighbouring
-/// blocks for a long scan, and asks the kernel to read ahead though the cache has them.
-const READ_AHEAD: usize = 32 << 10;
 
 /// An open store. Dropping it writes what is queued, joins its threads and closes the
 /// database; snapshots keep the database (and its lock) open until they are dropped.
 pub struct RocksKv {
-    // In this order: the writer hands flushes to the flusher.
+    // In this order: the writer hands flushes to the flusher, and after the merger nothing is flushed.
     writer: Pool,
     flusher: Pool,
     verifier: Pool,
+    _merger: Option<Merger>,
     _chores: [Chore; 2],
+    detours: Arc<Detours>,
     db: Arc<DB>,
     held: Arc<Held>,
     object: Arc<str>,
@@ -77,16 +78,21 @@ impl RocksKv {
             options.set_disable_auto_compactions(was_damaged);
             DB::open(&options, path)
         });
-        let db = Arc::new(opened.map_err(|e| error("open store", &object, e))?);
+        let db = Arc::new(opened.map_err(|e| Error::new("open store", &object, io_error(e)))?);
         let no_thread = |e| Error::new("open store", &object, e);
         let held = Held::new(path);
         let freeing = held.clone().follow(db.clone()).map_err(no_thread)?;
         let pacing = pace.follow(db.clone(), options.tables_merged().into()).map_err(no_thread)?;
+        let detours = Arc::<Detours>::default();
+        let merger =
+            (!was_damaged).then(|| detours.clone().follow(db.clone())).transpose().map_err(no_thread)?;
         Ok(Arc::new(RocksKv {
             writer: Pool::start("benteng-kv-write", 1, QUEUED_WRITES),
             flusher: Pool::start("benteng-kv-flush", 1, QUEUED_FLUSHES),
             verifier: Pool::start("benteng-kv-verify", 1, QUEUED_FLUSHES),
+            _merger: merger,
             _chores: [freeing, pacing],
+            detours,
             db,
             held,
             object,
@@ -95,13 +101,17 @@ impl RocksKv {
             was_damaged,
         }))
     }
+
+    fn range<'a>(&'a self, from: &'a [u8], to: &'a [u8]) -> Scan<'a> {
+        Scan { db: &self.db, snapshot: None, detours: &self.detours, from, to }
+    }
+
+    fn unread(&self, op: &'static str, e: rocksdb::Error) -> Error {
+        Error::new(op, &self.object, self.detours.heed(io_error(e)))
+    }
 }
 
 /// RocksDB's error as one of the machine: the kinds that callers tell apart.
-fn error(op: &'static str, object: &Arc<str>, e: rocksdb::Error) -> Error {
-    Error::new(op, object, io_error(e))
-}
-
 fn io_error(e: rocksdb::Error) -> io::Error {
     io::Error::new(kind_of(&e.kind(), e.as_ref()), e)
 }
@@ -130,95 +140,29 @@ fn value(
     Ok(found?.map(|v| Bytes::copy_from_slice(&v)))
 }
 
-/// Whether `from..to` holds no key by its bounds alone (an empty `to` is the end).
-fn is_empty_range(from: &[u8], to: &[u8]) -> bool {
-    !to.is_empty() && from >= to
-}
-
-fn bounds(from: &[u8], to: &[u8]) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_iterate_lower_bound(from);
-    if !to.is_empty() {
-        options.set_iterate_upper_bound(to);
-    }
-    options
-}
-
-#[derive(Clone, Copy)]
-enum Direction {
-    Up,
-    Down,
-}
-
-fn walk(
-    iter: &mut DBRawIterator<'_>,
-    direction: Direction,
-    visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
-) -> std::result::Result<(), rocksdb::Error> {
-    match direction {
-        Direction::Up => iter.seek_to_first(),
-        Direction::Down => iter.seek_to_last(),
-    }
-    while let Some((key, value)) = iter.item() {
-        if visit(key, value).is_break() {
-            return Ok(());
-        }
-        match direction {
-            Direction::Up => iter.next(),
-            Direction::Down => iter.prev(),
-        }
-    }
-    // An iterator ends at an error too.
-    iter.status()
-}
-
-/// One iterator for all seeks: a new one makes one for each table that is not merged yet.
-fn skip(
-    iter: &mut DBRawIterator<'_>,
-    visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
-) -> std::result::Result<(), rocksdb::Error> {
-    iter.seek_to_first();
-    while let Some((key, value)) = iter.item() {
-        match visit(key, value) {
-            Step::Seek(ahead) if ahead.as_slice() > key => iter.seek(ahead),
-            Step::Next | Step::Seek(_) => iter.next(),
-            Step::Stop => return Ok(()),
-        }
-    }
-    iter.status()
-}
-
 impl KvView for RocksKv {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        value(self.db.get_pinned(key)).map_err(|e| error("read store", &self.object, e))
+        value(self.db.get_pinned(key)).map_err(|e| self.unread("read store", e))
     }
 
     fn get_many(&self, keys: &[Bytes]) -> Result<Vec<Option<Bytes>>> {
         let found = self.db.multi_get(keys).into_iter().map(|value| Ok(value?.map(Bytes::from)));
-        found.collect::<std::result::Result<_, _>>().map_err(|e| error("read store", &self.object, e))
+        found.collect::<std::result::Result<_, _>>().map_err(|e| self.unread("read store", e))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        if is_empty_range(from, to) {
-            return Ok(());
-        }
-        walk(&mut self.db.raw_iterator_opt(bounds(from, to)), Direction::Up, visit)
-            .map_err(|e| error("scan store", &self.object, e))
+        self.range(from, to).up(visit).map_err(|e| self.unread("scan store", e))
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        if is_empty_range(from, to) {
-            return Ok(());
-        }
-        walk(&mut self.db.raw_iterator_opt(bounds(from, to)), Direction::Down, visit)
-            .map_err(|e| error("scan store", &self.object, e))
+        self.range(from, to).down(visit).map_err(|e| self.unread("scan store", e))
     }
 }
 
 impl Kv for RocksKv {
     fn snapshot(&self) -> Result<Arc<dyn KvView>> {
         let cell = SnapshotCell::new(self.db.clone(), |db| db.snapshot());
-        Ok(Arc::new(RocksSnapshot { cell, object: self.object.clone() }))
+        Ok(Arc::new(RocksSnapshot { cell, detours: self.detours.clone(), object: self.object.clone() }))
     }
 
     fn write(&self, batch: Batch) -> Fut<Result<()>> {
@@ -262,10 +206,11 @@ impl Kv for RocksKv {
 
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>> {
         let (queue, object, path) = (self.verifier.queue().clone(), self.object.clone(), self.path.clone());
-        let held = self.held.clone();
+        let (held, detours) = (self.held.clone(), self.detours.clone());
         Box::pin(async move {
             let read = move || {
-                let done = verify::read_again(&path, after.as_deref(), budget)?;
+                let done =
+                    verify::read_again(&path, after.as_deref(), budget).map_err(|e| detours.heed(e))?;
                 if done.next.is_none() {
                     held.catch_up()?;
                 }
@@ -383,47 +328,37 @@ self_cell::self_cell!(
 
 struct RocksSnapshot {
     cell: SnapshotCell,
+    detours: Arc<Detours>,
     object: Arc<str>,
 }
 
 impl RocksSnapshot {
-    fn walk(
-        &self,
-        from: &[u8],
-        to: &[u8],
-        direction: Direction,
-        visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
-    ) -> Result<()> {
-        if is_empty_range(from, to) {
-            return Ok(());
-        }
-        let mut iter = self.cell.borrow_dependent().raw_iterator_opt(bounds(from, to));
-        walk(&mut iter, direction, visit).map_err(|e| error("scan snapshot of store", &self.object, e))
+    fn range<'a>(&'a self, from: &'a [u8], to: &'a [u8]) -> Scan<'a> {
+        let (db, snapshot) = (self.cell.borrow_owner(), Some(self.cell.borrow_dependent()));
+        Scan { db, snapshot, detours: &self.detours, from, to }
+    }
+
+    fn unread(&self, op: &'static str, e: rocksdb::Error) -> Error {
+        Error::new(op, &self.object, self.detours.heed(io_error(e)))
     }
 }
 
 impl KvView for RocksSnapshot {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         value(self.cell.borrow_dependent().get_pinned(key))
-            .map_err(|e| error("read snapshot of store", &self.object, e))
+            .map_err(|e| self.unread("read snapshot of store", e))
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        self.walk(from, to, Direction::Up, visit)
+        self.range(from, to).up(visit).map_err(|e| self.unread("scan snapshot of store", e))
     }
 
     fn skip_scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Step) -> Result<()> {
-        if is_empty_range(from, to) {
-            return Ok(());
-        }
-        let mut options = bounds(from, to);
-        options.set_readahead_size(READ_AHEAD);
-        let mut iter = self.cell.borrow_dependent().raw_iterator_opt(options);
-        skip(&mut iter, visit).map_err(|e| error("scan snapshot of store", &self.object, e))
+        self.range(from, to).skipping(visit).map_err(|e| self.unread("scan snapshot of store", e))
     }
 
     fn scan_back(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
-        self.walk(from, to, Direction::Down, visit)
+        self.range(from, to).down(visit).map_err(|e| self.unread("scan snapshot of store", e))
     }
 }
 

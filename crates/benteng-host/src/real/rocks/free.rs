@@ -24,7 +24,7 @@ const HELD: &str = "held";
 /// Merged tables that wait at most (I7): older ones go unread, and without a rest.
 const WAITING_MAX: usize = 256;
 /// So do all unless this part of the device is free (O6).
-const AMPLE_PART: u64 = 10;
+pub(super) const AMPLE_PART: u64 = 10;
 /// Between two looks at the store's directory.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How many times as long as it took to read and free a table nothing is done after it, and how long at most: a device
