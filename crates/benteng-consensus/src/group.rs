@@ -134,8 +134,6 @@ pub struct GroupStatus {
     pub lag: BTreeMap<NodeId, u64>,
     /// Whether the journal waits for room on the device.
     pub stalled: bool,
-    /// Bytes of the log in use.
-    pub log_bytes: u64,
     /// Segments of the log that are damaged and not purged yet.
     pub log_damaged: u64,
     /// Segments of the log that were damaged and are mended since the process began.
@@ -441,7 +439,6 @@ impl Group {
             learners: membership.learner_ids().collect(),
             lag: lag.map(|(node, matched)| (*node, behind(matched.as_ref().map(|id| id.index)))).collect(),
             stalled: self.inner.log.stalled(),
-            log_bytes: self.inner.log.bytes(),
             log_damaged,
             log_mended,
             store_given_up: self.inner.state.given_up(),

@@ -16,6 +16,11 @@ impl Group {
         self.inner.state.damage().is_met()
     }
 
+    /// Bytes that there are to read, in the log and the ordered store.
+    pub fn bytes_to_scrub(&self) -> u64 {
+        self.inner.log.bytes().saturating_add(self.inner.state.file_bytes())
+    }
+
     /// Reads the log from `mark` on, about `budget` bytes at most.
     ///
     /// Errors: `Stopped`, the disk does not read.

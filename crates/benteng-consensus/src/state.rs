@@ -190,6 +190,11 @@ impl State {
         self.kv.verify(after, budget).await.map_err(|e| self.damage.note(e))
     }
 
+    /// Bytes of the store's files.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        self.kv.file_bytes()
+    }
+
     /// How often the store was given up for damage.
     pub(crate) fn given_up(&self) -> u64 {
         self.kv.condemned()

@@ -138,6 +138,11 @@ pub trait Kv: KvView {
     /// Errors: damage is `InvalidData`; anything else says nothing about the bytes.
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>>;
 
+    /// Bytes of its files, about what [`Kv::verify`] reads from end to end. A store in memory has none.
+    fn file_bytes(&self) -> u64 {
+        0
+    }
+
     /// Whether the store met damage by itself before it was opened: it takes writes, and merges nothing any more.
     fn was_damaged(&self) -> bool {
         false

@@ -114,7 +114,7 @@ impl Core {
             strays: count(&self.progress.strays),
             evicted: count(&self.progress.evicted),
             compared_missing: count(&self.progress.compared_missing),
-            scrub: self.scrubbing.report(disk.written(), &self.group.status()),
+            scrub: crate::scrub::report(self),
             readers: as_u64(self.floors.readers()),
             applied: self.group.applied(),
         }

@@ -15,7 +15,7 @@ pub(crate) fn set(core: &Core) -> Result<()> {
     let short = query::clock(&*view)?.chunks_short;
     let moving = core.places.of(&*view)?.iter().filter(|(_, row)| row.target.is_some()).count();
     drop(view);
-    let scrub = core.scrubbing.report(core.copies.disk().written(), &core.group.status());
+    let scrub = crate::scrub::report(core);
     let now = core.group.site_time();
     // A first pass that never ends is late, too.
     let since = scrub.last_ended.or(scrub.started).map(|at| now.0.saturating_sub(at.0).max(0) / 1_000_000);

@@ -179,12 +179,11 @@ impl Scrubbing {
         self.change(|pass| pass.mended += 1);
     }
 
-    /// As other nodes see it. `chunks`: bytes of the chunks that a pass reads, beside the log.
-    pub(crate) fn report(&self, chunks: u64, group: &GroupStatus) -> ScrubReport {
+    /// As other nodes see it. `total`: bytes that a pass reads.
+    fn report(&self, total: u64, group: &GroupStatus) -> ScrubReport {
         let Pass {
             ended, started, bytes, last_ended, found, mended, segments_found, log_found, asked, ..
         } = self.pass();
-        let total = chunks.saturating_add(group.log_bytes);
         ScrubReport {
             ended,
             started,
@@ -201,6 +200,16 @@ impl Scrubbing {
             store_given_up: group.store_given_up,
         }
     }
+}
+
+/// How the scrub of this node stands.
+pub(crate) fn report(core: &Core) -> ScrubReport {
+    core.scrubbing.report(total(core), &core.group.status())
+}
+
+/// Bytes that a pass reads.
+fn total(core: &Core) -> u64 {
+    core.copies.disk().written().saturating_add(core.group.bytes_to_scrub())
 }
 
 /// Scrubs for ever.
@@ -263,7 +272,7 @@ fn standing(core: &Core) -> Standing {
     // Not since this pass began: what one that was broken off for it had left waits for longer.
     let age = pass.last_ended.or(pass.started).map_or(0, |at| core.group.site_time().0.saturating_sub(at.0));
     Standing {
-        whole: core.copies.disk().written().saturating_add(core.group.status().log_bytes),
+        whole: total(core),
         read: pass.bytes,
         age: Duration::from_micros(u64::try_from(age).unwrap_or(0)),
         period: core.limits.scrub,

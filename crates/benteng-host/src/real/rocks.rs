@@ -220,6 +220,11 @@ impl Kv for RocksKv {
         })
     }
 
+    fn file_bytes(&self) -> u64 {
+        // Fails only for a name that RocksDB does not know.
+        self.db.property_int_value(rocksdb::properties::LIVE_SST_FILES_SIZE).ok().flatten().unwrap_or(0)
+    }
+
     fn was_damaged(&self) -> bool {
         self.was_damaged
     }

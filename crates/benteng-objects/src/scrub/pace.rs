@@ -20,7 +20,7 @@ const EVEN_STRETCHES: u64 = 64;
 /// Where a pass stands.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Standing {
-    /// Bytes in the segments of chunks and log.
+    /// Bytes in the segments of chunks and log, and in the ordered store.
     pub(super) whole: u64,
     /// Bytes that it has read.
     pub(super) read: u64,

@@ -53,6 +53,15 @@ fn assert_all_found(dir: &Path, named: &str, step: usize) {
     once(dir, None, u64::MAX).expect("sound again");
 }
 
+/// The scrub plans its pace by it.
+#[tokio::test]
+async fn i4_a_store_says_about_how_much_a_pass_reads() {
+    let dir = store(200_000).await;
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let read = store.verify(None, u64::MAX).await.expect("it is sound").bytes;
+    assert!(read > 600_000 && (read..read + read / 10).contains(&store.file_bytes()), "{read}");
+}
+
 #[tokio::test]
 async fn i4_a_flip_anywhere_in_a_table_is_found() {
     assert_all_found(store(9).await.path(), ".sst", 7);
