@@ -3,6 +3,8 @@ costs what one of a small bucket costs.
 
 It is held against two: the same site's smallest bucket minutes before, which also shows merges that slow the whole machine,
 and the machine's own changes of speed; and a small site that is asked in turn, which shows the bucket's part alone.
+
+Then all but the last 2,000 objects are deleted. With nothing more written, the first page must come to cost what it does there.
 """
 
 import contextlib, re, statistics, time, urllib.parse
@@ -24,6 +26,8 @@ TURN = 0.05
 # The time of a page is taken right after the upload. CPU is that of the nodes, which still merge what came: it is taken when
 # they need less than this without a listing.
 IDLE_CPU, IDLE_WITHIN = 0.1, 120.0
+# Seconds of listing until deleted objects cost nothing any more.
+HEALED_WITHIN = 180.0
 # Those first that suffer most from tables which are not merged yet.
 WAYS = {
     "delimiter, pages of 16": {"max-keys": "16", "delimiter": "/"},
@@ -55,8 +59,11 @@ def run(binary, folder, options, draw):
                 told[way].append(f"{size} " + " and ".join(f"{cost / base:.2f}" for base, cost in costs.values()))
                 if way.startswith("flat") and fresh[way][1].found != size:
                     breaches.append(f"{size} objects were put, {fresh[way][1].found} are listed")
+        prune(large, size)
+        line, healed = after_deletes(small, large, size)
+        breaches += [] if healed else [line]
     ratios = "; ".join(f"{way}: {', '.join(sizes)}" for way, sizes in told.items())
-    return f"time and CPU of a page to those on the small site: {ratios}", breaches
+    return f"time and CPU of a page to those on the small site: {ratios}; {line}", breaches
 
 
 @contextlib.contextmanager
@@ -73,6 +80,27 @@ def fill(site, size):
     """Makes the bucket of so many objects. Keys lie in 256 folders, spread like those of real objects."""
     bench(site, "put", "--bucket", f"list-{size}", "--size", "64", "--concurrency", "32", "--requests", str(size),
           "--seconds", "600", "--keep", "--prefix", "")
+
+
+def prune(site, size):
+    """Deletes from the front, as whoever keeps only the newest does."""
+    listing = Listing(site, size, {"max-keys": "1000"})
+    for _ in range((size - SIZES[0]) // 1000):
+        keys = b"".join(b"<Object>%s</Object>" % key for key in re.findall(rb"<Key>.+?</Key>", listing.page()))
+        status, _, body = listing.s3.request(listing.node, "POST", "", b"<Delete>%s</Delete>" % keys, "delete=")
+        if body.count(b"<Deleted>") != 1000:
+            raise SystemExit(f"objects are not deleted: {status} {body[:300]!r}")
+
+
+def after_deletes(small, large, size):
+    """What the first page costs, in words, and whether that is little enough in the end."""
+    began, first, query = time.monotonic(), None, {"max-keys": "1000"}
+    while True:
+        base, cost = (one.first_pages_ms() for one in (Listing(small, SIZES[0], query), Listing(large, size, query)))
+        first, waited, healed = first or cost, time.monotonic() - began, cost <= base * GROWTH_MAX
+        if healed or waited > HEALED_WITHIN:
+            return (f"behind {size - SIZES[0]} deleted objects a page took {first:.2f} ms, after {waited:.0f} s {cost:.2f}, "
+                    f"on the small site {base:.2f}"), healed
 
 
 def in_turn(*listings):
@@ -111,6 +139,14 @@ class Listing:
         self.token = token and token[1].decode()
         if not token:
             self.found, self.lines = self.lines, 0
+        return body
+
+    def first_pages_ms(self):
+        """Median of the first page, again and again."""
+        for _ in range(PAGES):
+            self.token = None
+            self.page()
+        return self.time_ms()
 
     def is_enough(self):
         return self.found is not None and len(self.times) >= PAGES and sum(self.times) >= SECONDS

@@ -1,6 +1,6 @@
 """A small S3 client: one per thread, signed with SigV4."""
 
-import datetime, hashlib, hmac, http.client, urllib.parse
+import base64, datetime, hashlib, hmac, http.client, urllib.parse
 
 BUCKET = "strikes"
 # Seconds without an answer after which a request has failed.
@@ -52,6 +52,9 @@ class S3:
         now = datetime.datetime.now(datetime.timezone.utc)
         stamp, day, digest = now.strftime("%Y%m%dT%H%M%SZ"), now.strftime("%Y%m%d"), hashlib.sha256(body).hexdigest()
         headers = {"host": host, "x-amz-content-sha256": digest, "x-amz-date": stamp}
+        if query == "delete=":
+            # DeleteObjects takes no body without a checksum.
+            headers["content-md5"] = base64.b64encode(hashlib.md5(body).digest()).decode()
         signed = ";".join(sorted(headers))
         lines = "".join(f"{name}:{headers[name]}\n" for name in sorted(headers))
         canonical = f"{method}\n{path}\n{query}\n{lines}\n{signed}\n{digest}"
