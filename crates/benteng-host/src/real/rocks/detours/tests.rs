@@ -76,7 +76,7 @@ async fn seeks_do_not_go_to_the_same_flushed_tables_for_ever() {
         store.write(puts((table..1_000).step_by(4))).await.expect("writes");
         store.flush().await.expect("flushes");
     }
-    let flushed = || store.db.property_int_value(&properties::num_files_at_level(0)).expect("tells");
+    let flushed = || store.db.property_int_value(properties::num_files_at_level(0)).expect("tells");
     assert_eq!(flushed(), Some(4));
     let view = store.snapshot().expect("has a view");
     until("merged", || {
