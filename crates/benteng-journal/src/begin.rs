@@ -219,22 +219,28 @@ impl Ground {
 
     /// Gives back the room behind the last record of an earlier boot's segment: boots in a row would
     /// else leave a whole segment each. Only once the next segment has its name: its base says where
-    /// this one ends (J4), so that both lengths are right after a crash, and nothing waits for the new
-    /// one to be durable. Not at a roll: the whole file becomes a spare once it is released, which is
-    /// room that a full device cannot take away (O6).
-    pub(crate) async fn trim(&self, path: &Path, end: u64, len: u64) {
-        if len.saturating_sub(end) < (self.options.segment_bytes / 16).max(HEADER_BYTES) {
+    /// this one ends (J4), so that both lengths are right after a crash. Not at a roll: the whole file
+    /// becomes a spare once it is released, which is room that a full device cannot take away (O6).
+    pub(crate) async fn trim(&self, path: &Path, end: u64) {
+        let whole = self.options.segment_bytes;
+        let is_slack = |len: u64| len.saturating_sub(end) >= (whole / 16).max(HEADER_BYTES);
+        if !is_slack(whole) {
             // A full segment: it is worth more as a spare, once it is released.
             return;
         }
         let cut = async {
             let file = self.host.disk.open(path, Open::Write).await?;
-            file.set_len(end).await
+            if is_slack(file.len().await?) {
+                file.set_len(end).await?;
+                // Btrfs commits a new length with no other file's sync.
+                self.only_full(file.sync_data().await).await?;
+                probe("journal_segment_trimmed");
+            }
+            benteng_host::Result::Ok(())
         };
-        match cut.await {
-            Ok(()) => probe("journal_segment_trimmed"),
+        if let Err(error) = cut.await {
             // It only takes more room than it must.
-            Err(error) => warn!(%error, "the unused end of a journal segment is not given back"),
+            warn!(%error, "the unused end of a journal segment is not given back");
         }
     }
 

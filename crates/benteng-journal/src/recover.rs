@@ -324,7 +324,6 @@ impl<'a> Recovery<'a> {
         self.live.insert(closed.number, closed);
         // A segment without records of callers is needed by nobody: boots in a row take no room.
         let idle: Vec<SegmentNo> = self.live.values().filter(|c| c.history == 0).map(|c| c.number).collect();
-        let kept = closed.history > 0;
         self.live.retain(|_, closed| closed.history > 0);
         let sticky = self.sticky.list();
         let plan = Plan {
@@ -346,8 +345,9 @@ impl<'a> Recovery<'a> {
             self.table.release(*number, &self.ground.spares.errands);
         }
         idle.iter().for_each(|number| self.table.forget(*number));
-        if kept {
-            self.ground.trim(&self.table.path(closed.number), closed.end, newest.len).await;
+        // Not the newest alone: the last boot may have ended before it came here.
+        for closed in self.live.values().filter(|closed| self.files.contains(&closed.number)) {
+            self.ground.trim(&self.table.path(closed.number), closed.end).await;
         }
         for (place, record) in places.into_iter().zip(tail) {
             let plain = record.sealed.then(|| record.body.clone());

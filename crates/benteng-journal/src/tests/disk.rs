@@ -21,6 +21,10 @@ impl Inode {
         self.durable[from..to].copy_from_slice(&self.now[from..to]);
     }
 
+    pub(super) fn keep_cuts(&mut self) {
+        self.cuts.drain(..).for_each(|len| self.durable.resize(len, 0));
+    }
+
     pub(super) fn write(&mut self, at: usize, bytes: &[u8]) {
         let end = at + bytes.len();
         if self.now.len() < end {
@@ -195,7 +199,7 @@ impl File for OpenFile {
         self.io("truncate", move |state, id| {
             let inode = state.inodes.get_mut(&id).expect("made by io");
             inode.now.resize(at(n), 0);
-            inode.durable.resize(at(n), 0);
+            inode.cuts.push(at(n));
             Ok(())
         })
     }
@@ -216,6 +220,7 @@ impl File for OpenFile {
                 state.fail_sync_after = None;
                 return Err(io::Error::from_raw_os_error(5));
             }
+            inode.keep_cuts();
             for sector in std::mem::take(&mut inode.dirty) {
                 inode.keep(sector);
             }

@@ -161,6 +161,27 @@ fn i7_boots_that_write_little_leave_little() {
 }
 
 #[test]
+fn i7_a_boot_that_is_cut_off_leaves_no_segment_half_empty() {
+    for loss in [Loss::Keep, Loss::Drop] {
+        for n in 1.. {
+            let bench = Bench::new(33);
+            bench.boot(async |journal, _, _| append(&journal, "a").await);
+            bench.world.crash_in(n);
+            let ended = bench.boot(async |_, _, _| ()).is_some();
+            bench.world.power_loss(loss);
+            if ended {
+                let len = bench.world.contents(&segment_path(1)).len();
+                assert!(len < 8192, "I7: a power cut has taken the trim back: {len} bytes");
+                break;
+            }
+            assert_eq!(tags(&bench.seen()), ["a"]);
+            let len = bench.world.contents(&segment_path(1)).len();
+            assert!(len < 8192, "I7: after a crash at operation {n} one record takes {len} bytes ({loss:?})");
+        }
+    }
+}
+
+#[test]
 fn j5_leftovers_that_lie_exactly_where_records_are_expected_do_not_parse() {
     let mut bench = Bench::new(28);
     bench.options.release = ReleaseOrder::Any;

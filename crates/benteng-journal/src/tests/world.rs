@@ -38,6 +38,8 @@ struct Inode {
     now: Vec<u8>,
     durable: Vec<u8>,
     dirty: BTreeSet<usize>,
+    /// Lengths that were set since the last sync.
+    cuts: Vec<usize>,
 }
 
 enum NameChange {
@@ -255,6 +257,10 @@ impl World {
                 Loss::Random => state.below(3),
             };
             let mut inode = state.inodes.remove(&id).unwrap_or_default();
+            if mode == 0 {
+                inode.keep_cuts();
+            }
+            inode.cuts.clear();
             for sector in std::mem::take(&mut inode.dirty) {
                 if mode == 0 || (mode == 2 && state.below(2) == 0) {
                     inode.keep(sector);
