@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use benteng_host::random_array;
-use benteng_host::real::SystemEntropy;
+use benteng_host::real::{SystemEntropy, create_dir_all};
 
 /// Who may read a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,11 +56,9 @@ pub(crate) fn random_name() -> String {
     hex::encode(random_array::<16>(&SystemEntropy::new()))
 }
 
-/// Creates a directory that its owner alone may enter, and its missing parents.
+/// Creates a directory that its owner alone may enter, and its missing parents. Durably: the root key may lie in it.
 pub(crate) fn create_private_dir(path: &Path) -> Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
-    let cannot = || format!("cannot create directory {}", path.display());
-    std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).with_context(cannot)
+    create_dir_all(path).with_context(|| format!("cannot create directory {}", path.display()))
 }
 
 /// Reads a file that holds a secret; one that others may read is refused.

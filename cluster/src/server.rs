@@ -15,7 +15,7 @@ use crate::admin::Privileged;
 use crate::cli::Global;
 use crate::client::Client;
 use crate::config::{self, Config};
-use crate::files::{create_private_dir, hold};
+use crate::files::hold;
 use crate::formation::{self, Formation};
 use crate::node::{Ended, Node};
 use crate::{log, output, unseal};
@@ -65,7 +65,6 @@ async fn serve(config: &Config, mode: Mode, mut stop: Stop, reload: Reload<'_>) 
             config.node.data_dir.display()
         );
     };
-    create_private_dir(&config.node.data_dir)?;
     let Some(_held) = hold(&config.node.data_dir.join("lock"))? else {
         bail!("another process runs the node in {}; stop it first", config.node.data_dir.display());
     };

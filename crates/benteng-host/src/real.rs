@@ -14,7 +14,7 @@ mod tasks;
 use std::sync::Arc;
 
 pub use clock::SystemClock;
-pub use disk::RealDisk;
+pub use disk::{RealDisk, create_dir_all};
 pub use fate::ProcessAbort;
 pub use net::{ReservedPort, Tcp, keep_alive};
 pub use random::SystemEntropy;

@@ -170,7 +170,9 @@ fn sync_dir(dir: &Path) -> io::Result<()> {
     fs::File::open(dir)?.sync_all()
 }
 
-fn create_dir_all(path: &Path) -> io::Result<()> {
+/// Creates a directory and its missing parents, for their owner alone, so that they outlast a power cut. Blocks on the
+/// disk. Errors: `NotADirectory` if a file stands in the way.
+pub fn create_dir_all(path: &Path) -> io::Result<()> {
     let mut missing: Vec<PathBuf> = Vec::new();
     let mut existing = Some(path);
     while let Some(dir) = existing.filter(|dir| !dir.as_os_str().is_empty()) {
@@ -183,11 +185,11 @@ fn create_dir_all(path: &Path) -> io::Result<()> {
         existing = dir.parent();
     }
     // The deepest directory that is there may be of an earlier call that was killed between
-    // mkdir and fsync. One that we may not sync was not made by us.
+    // mkdir and fsync. One that we may not sync, or that lies in an image such as squashfs (EINVAL), was not made by us.
     if let Some(parent) = existing.and_then(Path::parent) {
         match sync_dir(parent) {
-            Err(e) if e.kind() != io::ErrorKind::PermissionDenied => return Err(e),
-            _ => {}
+            Err(e) if matches!(e.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidInput) => {}
+            synced => synced?,
         }
     }
     for dir in missing.iter().rev() {
