@@ -12,6 +12,7 @@
 mod follow; // what authorities have for the command centre
 mod heard; // what both say, stored
 mod mqtt; // what brokers have for the command centre
+mod notes; // what is kept for the next start
 mod outbox; // batches on their way into tables
 mod readers; // datagrams to rows
 mod rules; // brokers, feeds, and what they hold

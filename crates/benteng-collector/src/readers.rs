@@ -10,6 +10,7 @@ use benteng_telemetry::trap::{self, TrapRows, Trusted};
 use benteng_telemetry::{Decoded, Micros};
 use tokio::time::Instant;
 
+use crate::notes;
 use crate::outbox::Parcel;
 
 /// Between two looks whether exporters have told new templates.
@@ -195,12 +196,7 @@ impl Reader for Traps {
 
 /// Replaces a file whole.
 pub(crate) async fn save(file: &Path, bytes: &[u8]) {
-    let next = file.with_extension("new");
-    let done = async {
-        tokio::fs::write(&next, bytes).await?;
-        tokio::fs::rename(&next, file).await
-    };
-    if let Err(e) = done.await {
+    if let Err(e) = notes::replace(file, bytes).await {
         tracing::warn!(file = %file.display(), error = %e, "flow templates are not kept; after a restart exporters tell them again");
     }
 }

@@ -11,7 +11,7 @@ use reqwest::Url;
 use serde::Deserialize;
 use toml::{Spanned, Table};
 
-use crate::Error;
+use crate::{Error, notes};
 
 /// Authorities that this system trusts; Debian's `ca-certificates` keeps the file.
 const SYSTEM: &str = "/etc/ssl/certs/ca-certificates.crt";
@@ -159,12 +159,7 @@ pub(crate) async fn remember(brokers: &mut [Broker], file: &Path) {
     all.extend(brokers.iter().flat_map(|broker| &broker.subscriptions).map(|topics| topics.filter.clone()));
     if all.len() > count {
         let lines = all.iter().map(|filter| format!("{filter}\n")).collect::<String>();
-        let next = file.with_extension("new");
-        let saved = async {
-            tokio::fs::write(&next, lines).await?;
-            tokio::fs::rename(&next, file).await
-        };
-        if let Err(e) = saved.await {
+        if let Err(e) = notes::replace(file, lines.as_bytes()).await {
             tracing::warn!(file = %file.display(), error = %e, "topics are not kept; one that leaves the rules is still sent");
         }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use benteng_ingest::now;
 use tokio::net::UdpSocket;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Allowed;
@@ -40,6 +41,7 @@ pub(crate) async fn listen<R: Reader>(
 ) {
     let mut buffer = vec![0; DATAGRAM];
     let mut due: Option<Instant> = None;
+    let mut saving = JoinSet::new();
     loop {
         let linger = async {
             match due {
@@ -58,8 +60,12 @@ pub(crate) async fn listen<R: Reader>(
             due = None;
             outbox.offer(reader.take());
         }
-        if let Some((file, bytes)) = reader.state() {
-            save(&file, &bytes).await;
+        // One at a time, and datagrams do not wait for its sync.
+        saving.try_join_next();
+        if saving.is_empty()
+            && let Some((file, bytes)) = reader.state()
+        {
+            saving.spawn(async move { save(&file, &bytes).await });
         }
     }
 }
