@@ -113,6 +113,12 @@ class Cluster:
 
     # Nodes.
 
+    def data_dir(self, node):
+        return self.dir / f"node-{node}"
+
+    def key_file(self, _node):
+        return self.dir / "root.key"
+
     def configure(self):
         """A configuration for one more node; returns its number."""
         self.made += 1
@@ -122,8 +128,8 @@ class Cluster:
         self.ports[node] = (host, ports)
         listen = "\n".join(f'{door} = "{host}:{port}"' for door, port in ports.items())
         (self.dir / f"node-{node}.toml").write_text(
-            f'[node]\nname = "node-{node}"\ndata_dir = "{self.dir}/node-{node}"\nzone = "zone-{node}"\n'
-            f'[listen]\n{listen}\n[keys]\nroot_key_file = "{self.dir}/root.key"\n'
+            f'[node]\nname = "node-{node}"\ndata_dir = "{self.data_dir(node)}"\nzone = "zone-{node}"\n'
+            f'[listen]\n{listen}\n[keys]\nroot_key_file = "{self.key_file(node)}"\n'
             f"{self.limits}[advertise]\nhost = \"{host}\"\n[objects]\nremoval_delay_hours = 0\n")
         scheme = "https" if self.network else "http"
         self.env[f"BENTENG_NODE_{node}_S3_URL"] = f"{scheme}://{host}:{ports['s3']}"
@@ -136,7 +142,7 @@ class Cluster:
         told = run(self.binary, "init", "--config", self.dir / f"node-{node}.toml")
         bootstrap = re.search(r"BENTENG_ADMIN_TOKEN=(\S+)", told)[1]
         if self.network:
-            self.tls = ssl.create_default_context(cafile=str(self.dir / f"node-{node}" / "ca.pem"))
+            self.tls = ssl.create_default_context(cafile=str(self.data_dir(node) / "ca.pem"))
         self.start(node)
         self.env["BENTENG_ADMIN_TOKEN"] = bootstrap
         password = json.loads(self.cli(node, "user", "create", "kepala", "--role", "admin", "--output", "json"))["password"]
@@ -161,7 +167,7 @@ class Cluster:
         join = [self.binary, "join", "--config", self.dir / f"node-{node}.toml", "--site",
                 self.env[f"BENTENG_NODE_{through}_HTTP_URL"], "--token", token, *self.ca(through)]
         run(*self.within(node), *join)
-        formation = json.loads((self.dir / f"node-{node}" / "node.json").read_text())
+        formation = json.loads((self.data_dir(node) / "node.json").read_text())
         self.ids[node] = formation["node"]
         return node
 
@@ -169,7 +175,7 @@ class Cluster:
         return ["ip", "netns", "exec", self.network.names[node]] if self.network else []
 
     def ca(self, node):
-        return ["--ca", str(self.dir / f"node-{node}" / "ca.pem")] if self.network else []
+        return ["--ca", str(self.data_dir(node) / "ca.pem")] if self.network else []
 
     def launch(self, node):
         """Starts a node's process."""
@@ -205,7 +211,7 @@ class Cluster:
         if self.processes[node].poll() is None:
             self.signal(signal.SIGTERM, node)
         del self.processes[node], self.ids[node]
-        shutil.rmtree(self.dir / f"node-{node}")
+        shutil.rmtree(self.data_dir(node))
 
     # Questions.
 

@@ -12,6 +12,7 @@ def run(binary, folder, options, draw):
         cluster.form()
         load, breaches = Load(cluster, draw), []
         for size in (1, 2, 3):
+            load.move_on()
             load.start()
             if size > 1:
                 cluster.add()

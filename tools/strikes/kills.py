@@ -25,6 +25,7 @@ def run(binary, folder, options, draw):
             else:
                 nodes = site.nodes
             site.signal(signal.SIGKILL, *nodes)
+            load.move_on()
             if kind == "one":
                 time.sleep(draw.uniform(0.0, 2.5))
             site.restart(*nodes)
@@ -32,7 +33,7 @@ def run(binary, folder, options, draw):
             site.wait("a write is acknowledged again", RESUME_MAX, lambda: load.acked_after(served))
             if number % VERIFY_EVERY == 0 or number == len(plan):
                 load.stop()
-                breaches += load.verdict()
+                breaches += load.verdict(again=number == len(plan))
                 print(f"{number} of {len(plan)} kills, {load.acknowledged} writes acknowledged, {load.read} reads, "
                       f"{len(breaches)} breaches", flush=True)
         return (f"{options.single} kills of one node, {options.whole} of all, {load.acknowledged} writes acknowledged, "

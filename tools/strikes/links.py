@@ -51,13 +51,15 @@ def run(binary, folder, options, draw):
         load, breaches, terms, longest = Load(cluster, draw), [], Terms(cluster), 0.0
         states = list(range(64))
         draw.shuffle(states)
-        for number, state in enumerate(states[options.first : options.first + options.states], 1):
+        states = states[options.first : options.first + options.states]
+        for number, state in enumerate(states, 1):
             cuts = [pair for bit, pair in enumerate(PAIRS) if state >> bit & 1]
             load.start()
             time.sleep(0.5)
             cluster.network.set_cuts(cuts)
             time.sleep(HOLD)
             cluster.network.set_cuts([])
+            load.move_on()
             healed = time.monotonic()
             cluster.wait("a write is acknowledged after healing", 60, lambda: load.acked_after(healed))
             took = time.monotonic() - healed
@@ -65,7 +67,7 @@ def run(binary, folder, options, draw):
             if took > RESUME_MAX:
                 breaches.append(f"after {cuts} writes resumed only {took:.1f} s after healing")
             load.stop()
-            breaches += load.verdict()
+            breaches += load.verdict(again=number == len(states))
             print(f"{number}: cut {cuts}, resumed after {took:.1f} s, {load.acknowledged} writes so far, "
                   f"{len(breaches)} breaches", flush=True)
         breaches += terms.breaches()

@@ -4,7 +4,7 @@ import time
 
 from .s3 import S3
 from .verify import verify
-from .worker import Worker
+from .worker import Worker, move_on
 
 WORKERS = 6
 
@@ -14,6 +14,8 @@ class Load:
 
     def __init__(self, site, draw, workers=WORKERS, light=False):
         self.site, self.acknowledged, self.read = site, 0, 0
+        # Keys that were read after their last write.
+        self.settled = set()
         node = site.nodes[0]
         for _ in range(60):
             status, _, said = S3(site).request(node, "PUT", "")
@@ -29,6 +31,10 @@ class Load:
         for worker in self.workers:
             worker.acks, worker.uploads = [], 0
             worker.start()
+
+    def move_on(self):
+        """Right after a strike: what was written up to it stays for the verdict."""
+        move_on(self.workers)
 
     def acked_after(self, moment):
         """Whether a write was acknowledged after a moment."""
@@ -46,8 +52,9 @@ class Load:
         self.acknowledged += count
         return count
 
-    def verdict(self):
-        """Reads everything back through every node; breaches."""
-        reads, breaches = verify(self.site, self.workers)
+    def verdict(self, again=True):
+        """Reads everything back through every node, also what is unchanged since the last verdict if `again`; breaches."""
+        reads, breaches = verify(self.site, self.workers, set() if again else self.settled)
+        self.settled = {name for worker in self.workers for name in worker.may if name not in worker.names}
         self.read += reads
         return breaches

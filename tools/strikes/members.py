@@ -25,11 +25,12 @@ def run(binary, folder, options, draw):
         for number in range(options.changes):
             load.start()
             what = change(cluster, draw, number == wiped)
+            load.move_on()
             cluster.wait(f"the site is whole after: {what}", HEAL_MAX, cluster.whole)
             # A newcomer is given its share once the leader has seen it; then the site is whole again.
             uneven = settle(cluster)
             load.stop()
-            breaches += load.verdict() + uneven
+            breaches += load.verdict(again=number + 1 == options.changes) + uneven
             print(f"{number + 1} of {options.changes}: {what}; {len(cluster.nodes)} nodes, "
                   f"{load.acknowledged} writes so far, {len(breaches)} breaches", flush=True)
         return (f"{options.changes} changes, {load.acknowledged} writes acknowledged, {load.read} reads"), breaches

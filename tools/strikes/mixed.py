@@ -62,6 +62,7 @@ def run(binary, folder, options, draw):
         # Every node to this release; one back to the previous one, which reads what the new one wrote; and again.
         steps = [(first, "this"), (second, "this"), (third, "this"), (second, "previous"), (second, "this")]
         for number, (node, release) in enumerate(steps, 1):
+            load.move_on()
             cluster.replace_binary(node, release)
             served = time.monotonic()
             cluster.wait("a write is acknowledged", PAUSE_MAX, lambda: load.acked_after(served))
@@ -74,6 +75,7 @@ def run(binary, folder, options, draw):
             # The leader is killed: the next one may be of the other release.
             leader = cluster.leader() or first
             cluster.signal(signal.SIGKILL, leader)
+            load.move_on()
             time.sleep(draw.uniform(0.0, 2.0))
             kept, cluster.binary = cluster.binary, cluster.binaries[cluster.runs[leader]]
             cluster.start(leader)

@@ -21,11 +21,12 @@ def run(binary, folder, options, draw):
             os.kill(pid, signal.SIGSTOP)
             time.sleep(draw.choice([0.1, 0.7, 2.0, 4.0, 6.0]))
             os.kill(pid, signal.SIGCONT)
+            load.move_on()
             woken = time.monotonic()
             site.wait("a write is acknowledged again", RESUME_MAX, lambda: load.acked_after(woken))
             if number % 10 == 0 or number == count:
                 load.stop()
-                breaches += load.verdict()
+                breaches += load.verdict(again=number == count)
                 print(f"{number} of {count} pauses, {load.acknowledged} writes acknowledged", flush=True)
         return f"{count} pauses, {load.acknowledged} writes acknowledged, {load.read} reads", breaches
     finally:

@@ -2,16 +2,12 @@
 themselves (decision 0029): nothing is done here but to ask for a scrub, and to start again whoever has ended.
 """
 
-import os, random, subprocess, time
-from concurrent.futures import ThreadPoolExecutor
+import os, subprocess, time
 
+from .archive import ARCHIVED, archive
 from .load import Load
-from .s3 import S3
 from .site import Site
 
-# More than a log keeps: only the states have them.
-ARCHIVED = 32_000
-CLIENTS = 8
 HEAL_MAX = 300.0
 
 
@@ -36,20 +32,6 @@ def run(binary, folder, options, draw):
         return f"{flips} bits, {starts} starts, {load.acknowledged} writes acknowledged meanwhile, {reads} reads", breaches
     finally:
         site.stop()
-
-
-def archive(site, node, method):
-    """Writes the objects that nobody changes, or reads them back; breaches."""
-    def share(first):
-        s3 = S3(site)
-        for n in range(first, ARCHIVED, CLIENTS):
-            body = random.Random(n).randbytes(1000)
-            status, _, found = s3.request(node, method, f"archive/{n}", body if method == "PUT" else b"")
-            if status != 200 or (method == "GET" and found != body):
-                yield f"{method} archive/{n} through node {node}: status {status}, {len(found)} bytes"
-
-    with ThreadPoolExecutor(CLIENTS) as pool:
-        return sum(pool.map(list, map(share, range(CLIENTS))), [])
 
 
 def flip(site, node, draw):

@@ -5,14 +5,14 @@ import threading, time
 from .s3 import S3
 
 
-def verify(site, workers):
-    """Reads every key through every node; returns (reads, breaches). What no write decided is the same on all nodes."""
+def verify(site, workers, but=frozenset()):
+    """Reads every key `but` those through every node; returns (reads, breaches). What no write decided is the same on all nodes."""
     found, reads, breaches = {}, [0], []
 
     def through(node):
         s3 = S3(site)
         for worker in workers:
-            for name in list(worker.may):
+            for name in [name for name in worker.may if name not in but]:
                 for _ in range(20):
                     try:
                         status, _, body = s3.request(node, "GET", name)

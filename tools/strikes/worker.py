@@ -30,6 +30,12 @@ def content(*parts):
     return whole.hexdigest(), count
 
 
+def move_on(workers):
+    """They leave their keys as they are now, and take others: a write that a strike has lost is not missed once it is overwritten."""
+    for worker in workers:
+        worker.moves = True
+
+
 class Worker:
     """Writes, reads and deletes keys of its own and remembers what each may hold."""
 
@@ -37,7 +43,7 @@ class Worker:
         self.light = light
         self.site, self.number, self.random, self.s3 = site, number, random.Random(seed), S3(site)
         self.serial, self.may, self.acks, self.breaches, self.uploads, self.left = 0, {}, [], [], 0, []
-        self.names = [self.fresh() for _ in range(KEYS)]
+        self.names, self.moves = [self.fresh() for _ in range(KEYS)], False
 
     def fresh(self):
         self.serial += 1
@@ -60,6 +66,8 @@ class Worker:
                 return
 
     def step(self):
+        if self.moves:
+            self.names, self.moves = [self.fresh() for _ in range(KEYS)], False
         slot, node = self.random.randrange(KEYS), self.random.choice(self.site.nodes)
         name = self.names[slot]
         what = self.random.choices(("PUT", "GET", "DELETE", "UPLOAD"), (75, 20, 5, 0.2) if self.light else (50, 40, 10, 3))[0]

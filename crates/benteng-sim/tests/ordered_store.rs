@@ -3,7 +3,7 @@
 //! as much as this.
 //!
 //! The unclean end of RocksDB is a copy of its files at that moment, taken while it runs: what a killed process
-//! leaves. What a power cut does to files that were not synced is not tried here; see docs/reliability.md.
+//! leaves. What a power cut does to files that were not synced is tried by `tools/nemesis cuts`.
 
 use std::collections::BTreeMap;
 use std::fs;
