@@ -165,7 +165,10 @@ fn i7_a_boot_that_is_cut_off_leaves_no_segment_half_empty() {
     for loss in [Loss::Keep, Loss::Drop] {
         for n in 1.. {
             let bench = Bench::new(33);
-            bench.boot(async |journal, _, _| append(&journal, "a").await);
+            bench.boot(async |journal, _, _| {
+                append(&journal, "a").await;
+                quiet(&bench).await;
+            });
             bench.world.crash_in(n);
             let ended = bench.boot(async |_, _, _| ()).is_some();
             bench.world.power_loss(loss);
