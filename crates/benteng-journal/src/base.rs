@@ -21,9 +21,9 @@ pub(crate) struct Closed {
 }
 
 impl Closed {
-    /// A segment of which nothing is known but its number.
-    pub(crate) fn empty(number: SegmentNo) -> Closed {
-        Closed { number, end: 0, records: 0, history: 0 }
+    /// A segment that holds nothing for callers, and is known to reach as far as `end`.
+    pub(crate) fn empty(number: SegmentNo, end: u64) -> Closed {
+        Closed { number, end, records: 0, history: 0 }
     }
 }
 

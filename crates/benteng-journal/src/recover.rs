@@ -120,14 +120,7 @@ impl<'a> Recovery<'a> {
         let header = self.table.header(number, &*reader.file).await?;
         let len = reader.file.len().await?;
         let mut walk = Walk::new(reader.file.clone(), reader.life, HEADER_BYTES, 0, len);
-        let base = match walk.next().await? {
-            Step::Record(found) if found.header.kind == own::BASE => {
-                let body = plain(&mut walk, &reader, number, &found).await?;
-                Base::decode(&body)
-                    .ok_or_else(|| Error::damaged(number, HEADER_BYTES, "its base is malformed"))?
-            }
-            _ => return Err(Error::damaged(number, HEADER_BYTES, "its first record, the base, is bad")),
-        };
+        let (base, _) = base_of(&mut walk, &reader, number).await?;
         let mut claimed = walk.at();
         loop {
             match walk.next().await? {
@@ -337,10 +330,12 @@ impl<'a> Recovery<'a> {
             on_full: OnFull::Shrink,
         };
         let (active, places) = self.ground.begin(plan).await?;
-        // What no base names: idle all its life, or released before the last process ended, and its end forgotten.
+        // What this base does not name: idle all its life, or released before the last process ended.
         for number in self.files.iter().filter(|number| !self.live.contains_key(number)) {
             if self.table.get(*number).is_none() {
-                self.table.insert(Closed::empty(*number), true, None);
+                let closed =
+                    recall(self.table, &self.files, *number).await.unwrap_or(Closed::empty(*number, 0));
+                self.table.insert(closed, true, None);
             }
             self.table.release(*number, &self.ground.spares.errands);
         }
@@ -366,6 +361,36 @@ impl<'a> Recovery<'a> {
 impl Newest {
     fn walk(&self, end: u64) -> Walk {
         Walk::new(self.reader.file.clone(), self.reader.life, HEADER_BYTES, 0, end)
+    }
+}
+
+/// Where a segment ends that still waits for its last reading (I4). Each base up to that of the segment which holds
+/// its release says so, and files go in the order of their release: the next readable one is asked.
+async fn recall(table: &Table, files: &BTreeSet<SegmentNo>, number: SegmentNo) -> Option<Closed> {
+    for &later in files.range(number..).skip(1) {
+        let read = async {
+            let reader = table.open(later, Source::Nearest).await?;
+            let mut walk = Walk::new(reader.file.clone(), reader.life, HEADER_BYTES, 0, u64::MAX);
+            base_of(&mut walk, &reader, later).await
+        };
+        // What is wrong with that file is told by its own reading.
+        let Ok((base, claim)) = read.await else { continue };
+        let named = base.live.into_iter().find(|closed| closed.number == number);
+        // One that was idle is in no base, but its successor claims it whole.
+        return named.or_else(|| (claim.segment == number).then(|| Closed::empty(number, claim.offset)));
+    }
+    None
+}
+
+/// The base, at which `walk` stands, and the end of the segment before, which it claims.
+async fn base_of(walk: &mut Walk, reader: &Reader, segment: SegmentNo) -> Result<(Base, Position), Error> {
+    let damaged = |why| Error::damaged(segment, HEADER_BYTES, why);
+    match walk.next().await? {
+        Step::Record(found) if found.header.kind == own::BASE => {
+            let base = Base::decode(&plain(walk, reader, segment, &found).await?);
+            Ok((base.ok_or_else(|| damaged("its base is malformed"))?, found.header.claim))
+        }
+        _ => Err(damaged("its first record, the base, is bad")),
     }
 }
 

@@ -4,6 +4,8 @@ use bytes::Bytes;
 
 use super::rules::quiet;
 use super::{Bench, ENTRY, append, segment_path};
+use crate::record::HEADER;
+use crate::segment::HEADER_BYTES;
 use crate::{Body, Journal, Mark, RawBodies, Record, Release};
 
 /// A whole scrub; returns how many released segments were damaged.
@@ -53,6 +55,32 @@ fn i4_a_segment_that_a_start_gives_up_is_read_too() {
     assert_eq!(bench.boot(async |journal, _, _| scrubbed(&journal).await), Some(1));
     assert!(!is_kept(&bench, &contents));
     assert_eq!(bench.boot(async |journal, _, _| scrubbed(&journal).await), Some(0));
+}
+
+/// Found by `tools/nemesis singles --seed 593`: a bit in a stopped node's log went away unreported.
+#[test]
+fn i4_a_reading_that_the_process_did_not_live_to_see_is_made_by_a_later_one() {
+    // After a second short life no live segment knows of the first, nor of the idle one that holds its release.
+    for (short_lives, flipped) in [(0, None), (0, Some(1)), (1, None), (1, Some(1)), (1, Some(2))] {
+        let bench = Bench::new(43);
+        let ends = bench.boot(async |journal, _, _| {
+            append(&journal, "satu").await;
+            let last = append(&journal, "dua").await;
+            let newest = journal.roll().await.expect("rolls");
+            journal.release(Release::Before(newest)).await.expect("releases");
+            [last.end(), HEADER_BYTES + HEADER as u64 + 16]
+        });
+        (0..short_lives).for_each(|_| drop(bench.seen()));
+        let contents = flipped.map(|number| {
+            // In the last record of the one, and in the base of the other.
+            let at = ends.expect("no crash")[number as usize - 1] as usize - 1;
+            bench.world.tamper(&segment_path(number), |bytes| bytes[at] ^= 1);
+            bench.world.contents(&segment_path(number))
+        });
+        let found = bench.boot(async |journal, _, _| scrubbed(&journal).await);
+        assert_eq!(found, Some(u64::from(flipped.is_some())), "{short_lives}, {flipped:?}");
+        assert!(!contents.is_some_and(|contents| is_kept(&bench, &contents)), "{short_lives}, {flipped:?}");
+    }
 }
 
 #[test]
