@@ -104,13 +104,15 @@ async fn hand_over(core: &Core, next: NodeId) {
 async fn ballast(host: &Host, dir: &Path, free: u64, total: u64) {
     let path = dir.join(BALLAST);
     let share = u128::from(free) * 1000 / u128::from(total.max(1));
-    let laid = host.disk.open(&path, Open::Read).await.is_ok();
-    let outcome = if laid && share < u128::from(BALLAST_STOP) {
+    let laid = async { host.disk.open(&path, Open::Read).await?.len().await }.await.ok();
+    // A power cut or a full disk may have left the name without the room.
+    let is_whole = laid.is_some_and(|bytes| bytes >= BALLAST_BYTES);
+    let outcome = if laid.is_some() && share < u128::from(BALLAST_STOP) {
         probe("ballast_given_up");
         tracing::error!(free, "the disk is all but full: the ballast is given up for journal and state");
         host.disk.remove(&path).await
-    } else if !laid && share > u128::from(BALLAST_RESUME) && free > 4 * BALLAST_BYTES {
-        lay(host, dir, &path).await
+    } else if !is_whole && share > u128::from(BALLAST_RESUME) && free > 4 * BALLAST_BYTES {
+        lay(host, dir, &path, if laid.is_some() { Open::Write } else { Open::CreateNew }).await
     } else {
         return;
     };
@@ -119,9 +121,36 @@ async fn ballast(host: &Host, dir: &Path, free: u64, total: u64) {
     }
 }
 
-async fn lay(host: &Host, dir: &Path, path: &Path) -> benteng_host::Result<()> {
-    let file = host.disk.open(path, Open::CreateNew).await?;
+async fn lay(host: &Host, dir: &Path, path: &Path, how: Open) -> benteng_host::Result<()> {
+    let file = host.disk.open(path, how).await?;
     // Allocated, not written: nobody reads it.
     file.allocate(0, BALLAST_BYTES).await?;
+    file.sync_data().await?;
     host.disk.sync_dir(dir).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DEVICE: u64 = 100 << 30;
+
+    /// Found by `tools/nemesis cuts` on Btrfs: it had 0 bytes, for good.
+    #[tokio::test]
+    async fn o6_a_ballast_that_lost_its_room_is_laid_again() {
+        let (host, dir) = (benteng_host::real::host(), tempfile::tempdir().expect("a folder"));
+        let path = dir.path().join(BALLAST);
+        let bytes_with = async |free| {
+            ballast(&host, dir.path(), free, DEVICE).await;
+            Some(host.disk.open(&path, Open::Read).await.ok()?.len().await.expect("has a length"))
+        };
+        assert_eq!(bytes_with(DEVICE / 2).await, Some(BALLAST_BYTES));
+        for left in [0, BALLAST_BYTES / 2] {
+            let file = host.disk.open(&path, Open::Write).await.expect("is there");
+            file.set_len(left).await.expect("is cut");
+            assert_eq!(bytes_with(DEVICE / 20).await, Some(left), "not while room is short");
+            assert_eq!(bytes_with(DEVICE / 2).await, Some(BALLAST_BYTES));
+        }
+        assert_eq!(bytes_with(DEVICE / 200).await, None);
+    }
 }
