@@ -1,7 +1,7 @@
 """Power cuts beneath real file systems: of a site's only node, while it grows, and of one or all of three.
 
 kill -9 leaves the page cache, and the simulator has neither RocksDB nor a kernel. Here all goes that was not flushed to the
-drive. A node must start by itself after that, serve all that was acknowledged, and take nothing for damage (I1, J2).
+drive. A node must start by itself after that, serve all that was acknowledged, take nothing for damage, and lose no room (I1, J2, I7).
 """
 
 import contextlib, json, shutil, signal, time
@@ -74,7 +74,7 @@ def cuts(site, load, count, draw):
             print(f"{site.kind}, {len(site.nodes)} nodes: {site.cuts} cuts, {load.acknowledged} writes acknowledged, "
                   f"{load.read} reads, {len(breaches)} breaches", flush=True)
     site.wait("the site is whole", HEAL_MAX, site.whole, *site.nodes)
-    return breaches + damage(site)
+    return breaches + damage(site) + waste(site)
 
 
 @contextlib.contextmanager
@@ -91,6 +91,17 @@ def damage(site):
     site.cli(site.nodes[0], "scrub", "run", "--wait", timeout=SCRUB_MAX)
     nodes = json.loads(site.cli(site.nodes[0], "scrub", "status", "--output", "json"))["nodes"]
     return [f"node {line['node']}: {what} {line['scrub'][what]}" for line in nodes for what in DAMAGE if line["scrub"][what]]
+
+
+def waste(site):
+    """Room that a drive has given to no file (I7)."""
+    breaches = []
+    for node, drive in site.drives.items():
+        files, used = drive.room()
+        print(f"{site.kind}, node {node}: {files >> 20} MiB of files take {used >> 20}", flush=True)
+        if used > 1.5 * files:
+            breaches.append(f"node {node}: {files >> 20} MiB of files take {used >> 20}")
+    return breaches
 
 
 class Powered(Cluster):

@@ -1,6 +1,6 @@
 """A real file system on a drive whose power can be cut (root, /dev/fuse)."""
 
-import functools, os, pathlib, subprocess, time
+import contextlib, functools, os, pathlib, shutil, subprocess, time
 
 from .cache import SECTOR
 from .cluster import run
@@ -50,6 +50,15 @@ class Drive:
             time.sleep(0.02)
         self.loop = run("losetup", "--find", "--show", "--sector-size", str(SECTOR), self.device).strip()
         run("mount", "-t", self.kind, self.loop, self.place)
+
+    def room(self):
+        """Bytes in all files, and bytes that the file system says are used."""
+        run("sync", "--file-system", self.place)
+        files = 0
+        for path in self.place.rglob("*"):
+            with contextlib.suppress(FileNotFoundError):
+                files += path.stat().st_size
+        return files, shutil.disk_usage(self.place).used
 
     def power_off(self):
         """From now on nothing reaches the image."""

@@ -37,6 +37,9 @@ const AT_ONCE_MAX: usize = 256 << 10;
 /// large one takes longer to sync: 0.24 ms in a MiB, 0.16 ms in 64 KiB.
 const ZEROS_BYTES: usize = 64 << 10;
 static ZEROS: [u8; ZEROS_BYTES] = [0; ZEROS_BYTES];
+/// Bytes that are allocated at once. Btrfs keeps what came in one call for as long as any of it is in use, however short the
+/// file is cut; ext4 and XFS join the pieces.
+const EXTENT_BYTES: u64 = 8 << 20;
 
 /// The file system. Files are created with mode 0600, directories with 0700 (I5).
 pub struct RealDisk {
@@ -387,23 +390,23 @@ fn zero(file: &fs::File, offset: u64, n: u64) -> io::Result<()> {
 
 fn allocate(file: &fs::File, offset: u64, n: u64) -> io::Result<()> {
     let signed = |v: u64| i64::try_from(v).map_err(|_| Errno::EFBIG);
-    let (start, length) = (signed(offset)?, signed(n)?);
-    if n == 0 {
-        return Ok(()); // fallocate(2) refuses it.
-    }
-    loop {
-        match fallocate(file, FallocateFlags::empty(), start, length) {
-            Ok(()) => return Ok(()),
+    let end = offset.checked_add(n).ok_or(Errno::EFBIG)?;
+    signed(end)?;
+    let mut at = offset;
+    while at < end {
+        let piece = (end - at).min(EXTENT_BYTES);
+        match fallocate(file, FallocateFlags::empty(), signed(at)?, signed(piece)?) {
+            Ok(()) => at += piece,
             Err(Errno::EINTR) => {}
             // A file system without it (NFS, ZFS): what is new is written, as posix_fallocate does.
             Err(Errno::EOPNOTSUPP) => {
                 let len = file.metadata()?.len();
-                let end = offset.checked_add(n).ok_or(Errno::EFBIG)?;
                 return zero(file, len, end.saturating_sub(len));
             }
             Err(e) => return Err(e.into()),
         }
     }
+    Ok(())
 }
 
 #[cfg(test)]
