@@ -6,6 +6,8 @@ A running node gets no help but a scrub and, if it ends, a start. One that was d
 
 A chunk of which no good copy is left on any disk cannot be repaired, and may not go before its time (O5): new nodes get
 no chunks of deleted objects. Such a bit must be reported, too, and is counted apart; then its node is replaced.
+
+The device must stay under 85 % full: above that nodes remove early, and a removed chunk would be taken for a good copy here.
 """
 
 import collections, contextlib, os, re, shutil, signal, struct, time
