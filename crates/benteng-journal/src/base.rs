@@ -39,8 +39,13 @@ pub(crate) struct Base {
 const ENTRY: usize = 32;
 
 impl Base {
+    /// Bytes of one that names so many `segments`.
+    pub(crate) fn len_for(segments: usize) -> usize {
+        8 + segments * ENTRY
+    }
+
     pub(crate) fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(8 + self.live.len() * ENTRY);
+        let mut out = Vec::with_capacity(Base::len_for(self.live.len()));
         out.put_u64_le(self.records);
         for closed in &self.live {
             out.put_u64_le(closed.number.0);

@@ -18,6 +18,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::{Semaphore, oneshot};
 use uuid::Uuid;
 
+use crate::base::Base;
 use crate::begin::{Active, Ground, OnFull, Plan, remove_unfinished};
 use crate::cipher::SegmentCipher;
 use crate::error::Error;
@@ -92,6 +93,8 @@ pub struct SegmentInfo {
     pub end: u64,
     /// Records of callers in it.
     pub records: u64,
+    /// Bytes that the journal would take for itself in it, if it were written again now; about.
+    pub overhead: u64,
 }
 
 /// An append-only journal in one directory. Dropping it ends it like a crash would;
@@ -359,9 +362,17 @@ impl Journal {
         done.await.map_err(|_| self.stopped())
     }
 
-    /// The live segments, ascending.
+    /// How many segments live.
+    pub fn segment_count(&self) -> u64 {
+        self.table.count() as u64
+    }
+
+    /// The live segments, ascending: 4,096 for each TiB of a chunk store, so not for the way of a request.
     pub fn segments(&self) -> Vec<SegmentInfo> {
-        let infos = self.table.all().into_iter().map(|segment| {
+        let all = self.table.all();
+        // Of the other records of its own, the release of one segment is the longest that comes often.
+        let (base, other) = (Base::len_for(all.len()) as u64, stored_len(0, size_of::<SegmentNo>() as u64));
+        let infos = all.into_iter().map(|segment| {
             let (extent, sealed) = segment.extent();
             SegmentInfo {
                 number: extent.number,
@@ -370,6 +381,8 @@ impl Journal {
                 first: HEADER_BYTES,
                 end: extent.end,
                 records: extent.history,
+                overhead: base
+                    .saturating_add(extent.records.saturating_sub(extent.history).saturating_mul(other)),
             }
         });
         infos.collect()

@@ -162,7 +162,9 @@ impl<'a> Recovery<'a> {
                 };
                 let released = decode_release(&body)
                     .ok_or_else(|| Error::damaged(newest.number, found.offset, "its release is malformed"))?;
-                self.live.retain(|number, _| !released.contains(number));
+                for number in released {
+                    self.live.remove(&number);
+                }
             } else if let Some(what) = self.sticky.carry(found.header.kind) {
                 let body = match what {
                     Carry::Whole => Some(plain(walk, &newest.reader, newest.number, &found).await?),
@@ -331,14 +333,18 @@ impl<'a> Recovery<'a> {
         };
         let (active, places) = self.ground.begin(plan).await?;
         // What this base does not name: idle all its life, or released before the last process ended.
-        for number in self.files.iter().filter(|number| !self.live.contains_key(number)) {
-            if self.table.get(*number).is_none() {
-                let closed =
-                    recall(self.table, &self.files, *number).await.unwrap_or(Closed::empty(*number, 0));
-                self.table.insert(closed, true, None);
+        let leaving: Vec<_> = self.files.iter().filter(|number| !self.live.contains_key(number)).collect();
+        // The newest first: the base that knows one knows most of those before it, and may be megabytes long.
+        let mut known = BTreeMap::new();
+        for &&number in leaving.iter().rev() {
+            if self.table.get(number).is_none() {
+                if !known.contains_key(&number) {
+                    known = recall(self.table, &self.files, number).await;
+                }
+                self.table.insert(known.remove(&number).unwrap_or(Closed::empty(number, 0)), true, None);
             }
-            self.table.release(*number, &self.ground.spares.errands);
         }
+        leaving.into_iter().for_each(|number| self.table.release(*number, &self.ground.spares.errands));
         idle.iter().for_each(|number| self.table.forget(*number));
         // Not the newest alone: the last boot may have ended before it came here.
         for closed in self.live.values().filter(|closed| self.files.contains(&closed.number)) {
@@ -365,8 +371,13 @@ impl Newest {
 }
 
 /// Where a segment ends that still waits for its last reading (I4). Each base up to that of the segment which holds
-/// its release says so, and files go in the order of their release: the next readable one is asked.
-async fn recall(table: &Table, files: &BTreeSet<SegmentNo>, number: SegmentNo) -> Option<Closed> {
+/// its release says so, and files go in the order of their release: the next readable one is asked. Returns all that
+/// it knows.
+async fn recall(
+    table: &Table,
+    files: &BTreeSet<SegmentNo>,
+    number: SegmentNo,
+) -> BTreeMap<SegmentNo, Closed> {
     for &later in files.range(number..).skip(1) {
         let read = async {
             let reader = table.open(later, Source::Nearest).await?;
@@ -375,11 +386,12 @@ async fn recall(table: &Table, files: &BTreeSet<SegmentNo>, number: SegmentNo) -
         };
         // What is wrong with that file is told by its own reading.
         let Ok((base, claim)) = read.await else { continue };
-        let named = base.live.into_iter().find(|closed| closed.number == number);
         // One that was idle is in no base, but its successor claims it whole.
-        return named.or_else(|| (claim.segment == number).then(|| Closed::empty(number, claim.offset)));
+        let mut known = BTreeMap::from([(claim.segment, Closed::empty(claim.segment, claim.offset))]);
+        known.extend(base.live.into_iter().map(|closed| (closed.number, closed)));
+        return known;
     }
-    None
+    BTreeMap::new()
 }
 
 /// The base, at which `walk` stands, and the end of the segment before, which it claims.

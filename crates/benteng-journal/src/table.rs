@@ -1,6 +1,7 @@
 //! Live segments by number, with a bounded set of open files.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,7 +19,7 @@ use crate::segment::{HEADER_BYTES, SegmentHeader, segment_name};
 use crate::spares::Errand;
 
 /// Sealed segments whose files stay open at most; a large store has tens of thousands.
-const OPEN_FILES_MAX: usize = 128;
+pub(crate) const OPEN_FILES_MAX: usize = 128;
 
 /// An open file of a segment and what its header says.
 pub(crate) struct Reader {
@@ -55,10 +56,8 @@ impl Segment {
         (state.extent, state.sealed)
     }
 
-    pub(crate) fn set_extent(&self, extent: Closed, sealed: bool) {
-        let mut state = self.state();
-        state.extent = extent;
-        state.sealed = sealed;
+    pub(crate) fn set_extent(&self, extent: Closed) {
+        self.state().extent = extent;
     }
 }
 
@@ -130,6 +129,15 @@ impl Table {
         self.inner().segments.keys().next_back().copied().unwrap_or_default()
     }
 
+    /// The first live segment behind `number`.
+    pub(crate) fn behind(&self, number: SegmentNo) -> Option<Arc<Segment>> {
+        self.inner().segments.range((Excluded(number), Unbounded)).next().map(|(_, segment)| segment.clone())
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.inner().segments.len()
+    }
+
     pub(crate) fn all(&self) -> Vec<Arc<Segment>> {
         self.inner().segments.values().cloned().collect()
     }
@@ -164,6 +172,20 @@ impl Table {
         }
         let reader = Arc::new(self.open(segment.number, Source::Nearest).await?);
         segment.state().reader = Some(reader.clone());
+        self.count_as_open(segment);
+        Ok(reader)
+    }
+
+    /// Nothing more is written to `segment`: its file stays open no longer than that of any other.
+    pub(crate) fn seal(&self, segment: &Segment, extent: Closed) {
+        let mut state = segment.state();
+        (state.extent, state.sealed) = (extent, true);
+        drop(state);
+        self.count_as_open(segment);
+    }
+
+    /// Closes the file that was opened first, if that of `segment` is one too many (I7).
+    fn count_as_open(&self, segment: &Segment) {
         let victim = {
             let mut inner = self.inner();
             inner.open.push_back(segment.number);
@@ -175,7 +197,6 @@ impl Table {
         {
             victim.state().reader = None;
         }
-        Ok(reader)
     }
 
     /// Opens the file of segment `number` and verifies its header.

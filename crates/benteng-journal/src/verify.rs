@@ -74,9 +74,8 @@ impl Table {
         raw: RawBodies<'_>,
     ) -> Result<Verified, Error> {
         let last = mark.last.unwrap_or_else(|| self.newest());
-        let live = self.all().into_iter().find(|segment| segment.number > mark.behind);
         // Held to the end: its file is not recycled under this read.
-        let Some(segment) = live.filter(|segment| segment.number <= last) else {
+        let Some(segment) = self.behind(mark.behind).filter(|segment| segment.number <= last) else {
             return Ok(Verified::default());
         };
         self.verify_within(segment.extent().0, Mark { last: Some(last), ..mark }, budget, raw).await

@@ -1,6 +1,8 @@
 //! The one task that writes (J1): batch, write, one fsync, completions in order. Records
 //! that come while a batch is on its way to the disk form the next one.
 
+mod release; // segments that nobody needs any more
+
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -13,12 +15,13 @@ use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::base::{Closed, encode_release};
+pub(crate) use self::release::SegmentsToRelease;
+use crate::base::Closed;
 use crate::begin::{Active, Ground, OnFull, Plan};
 use crate::encode::Stored;
 use crate::error::Error;
 use crate::fatal::must;
-use crate::options::{Carry, Options, ReleaseOrder};
+use crate::options::{Carry, Options};
 use crate::record::{Body, Place, Position, Record, SegmentNo, own};
 use crate::stats::Stats;
 use crate::sticky::{Stickies, joined};
@@ -30,8 +33,6 @@ const STALL_MIN: Duration = Duration::from_millis(10);
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// Header, tag, seal and padding of most records.
 const RECORD_ROOM: usize = 192;
-/// Segments that one release record names at most: it must fit the control room.
-const RELEASED_PER_RECORD: usize = 64;
 
 /// What the writer is asked.
 pub(crate) enum Request {
@@ -39,12 +40,6 @@ pub(crate) enum Request {
     Release(SegmentsToRelease, oneshot::Sender<Result<(), Error>>),
     Roll(oneshot::Sender<SegmentNo>),
     Close(oneshot::Sender<()>),
-}
-
-/// Which segments a caller no longer needs.
-pub(crate) enum SegmentsToRelease {
-    Before(SegmentNo),
-    One(SegmentNo),
 }
 
 /// Submitted records.
@@ -124,6 +119,7 @@ impl Writer {
             self.begin_step();
             self.take_requests();
             if !self.work.releases.is_empty() {
+                self.make_room_to_release().await;
                 self.release().await;
             } else if !self.work.backlog.is_empty() {
                 self.append().await;
@@ -273,7 +269,7 @@ impl Writer {
         self.stats.set_stalled(false);
         self.stats.synced(self.ground.host.clock.now().since(began));
         self.active.next = next;
-        self.segment.set_extent(self.active.closed(), false);
+        self.segment.set_extent(self.active.closed());
         let due = self.ground.host.clock.now() + self.ground.options.claim_after;
         self.work.claim_due = (!planted(Bug::ClaimOmitted)).then_some(due);
     }
@@ -328,52 +324,56 @@ impl Writer {
     /// Begins the next segment, with room for a record of `need` bytes. Waits for room;
     /// meanwhile segments can be released, which makes room.
     async fn roll(&mut self, need: u64) {
-        let (mut wait, closed) = (STALL_MIN, self.active.closed());
-        loop {
-            let live: Vec<Closed> = self
-                .table
-                .all()
-                .iter()
-                .map(|segment| segment.extent().0)
-                .map(|extent| if extent.number == closed.number { self.active.closed() } else { extent })
-                // A segment without records of callers is needed by nobody.
-                .filter(|extent| extent.history > 0)
-                .collect();
-            let sticky = self.sticky.list();
-            let plan = Plan {
-                number: SegmentNo(self.active.number.0 + 1),
-                boot: self.active.boot,
-                claim: self.active.position(),
-                live,
-                sticky: &sticky,
-                tail: &[],
-                need,
-                on_full: OnFull::Fail,
-            };
-            match self.ground.begin(plan).await {
-                Ok((active, _)) => {
-                    self.stats.set_stalled(false);
-                    break self.switch(active);
-                }
-                Err(full) if planted(Bug::FullIsFatal) => must(&self.ground.host, Err(full)).await,
-                Err(_full) => self.stall(&mut wait).await,
+        let mut wait = STALL_MIN;
+        while let Err(full) = self.try_roll(need).await {
+            if planted(Bug::FullIsFatal) {
+                must::<()>(&self.ground.host, Err(full)).await;
             }
+            self.stall(&mut wait).await;
             self.take_requests();
             if !self.work.releases.is_empty() {
                 probe("journal_released_while_stalled");
                 self.release().await;
             }
         }
+    }
+
+    /// The same without waiting. Errors: the device is full.
+    async fn try_roll(&mut self, need: u64) -> benteng_host::Result<()> {
+        let live: Vec<Closed> = self
+            .table
+            .all()
+            .iter()
+            .map(|segment| segment.extent().0)
+            .map(|extent| if extent.number == self.active.number { self.active.closed() } else { extent })
+            // A segment without records of callers is needed by nobody.
+            .filter(|extent| extent.history > 0)
+            .collect();
+        let sticky = self.sticky.list();
+        let plan = Plan {
+            number: SegmentNo(self.active.number.0 + 1),
+            boot: self.active.boot,
+            claim: self.active.position(),
+            live,
+            sticky: &sticky,
+            tail: &[],
+            need,
+            on_full: OnFull::Fail,
+        };
+        let (active, _) = self.ground.begin(plan).await?;
+        self.stats.set_stalled(false);
+        self.switch(active);
         self.stats.rolled();
         self.write_watermark().await;
         // The new base claims the whole of the old segment.
         self.complete_claimed(self.active.position());
         self.work.claim_due = None;
+        Ok(())
     }
 
     fn switch(&mut self, active: Active) {
         let old = std::mem::replace(&mut self.active, active);
-        self.segment.set_extent(old.closed(), true);
+        self.table.seal(&self.segment, old.closed());
         if old.history == 0 {
             self.table.release(old.number, &self.ground.spares.errands);
         }
@@ -393,72 +393,6 @@ impl Writer {
         }
     }
 
-    /// Releases segments: a record first, and its claim; only then their files go (J5).
-    async fn release(&mut self) {
-        let wanted = std::mem::take(&mut self.work.releases);
-        let mut released: Vec<SegmentNo> = Vec::new();
-        let mut answers = Vec::new();
-        for (what, done) in wanted {
-            let answer = self.releasable(&what).map(|numbers| released.extend(numbers));
-            answers.push((answer, done));
-        }
-        released.sort_unstable();
-        released.dedup();
-        for numbers in released.chunks(RELEASED_PER_RECORD) {
-            if !self.write_release(numbers).await {
-                let busy = || Error::Io(no_room(&self.ground));
-                answers.iter_mut().for_each(|(answer, _)| *answer = Err(busy()));
-                break;
-            }
-            numbers.iter().for_each(|number| self.table.release(*number, &self.ground.spares.errands));
-        }
-        for (answer, done) in answers {
-            let _ = done.send(answer);
-        }
-    }
-
-    fn releasable(&self, what: &SegmentsToRelease) -> Result<Vec<SegmentNo>, Error> {
-        let active = self.active.number;
-        match (*what).number() {
-            number if number > active => {
-                Err(Error::refused(format!("to release up to segment {number}: the newest is {active}")))
-            }
-            number => match (what, self.ground.options.release) {
-                (SegmentsToRelease::Before(_), _) => {
-                    Ok(self.table.all().iter().map(|s| s.number).filter(|n| *n < number).collect())
-                }
-                (SegmentsToRelease::One(_), ReleaseOrder::OldestFirst) => Err(Error::refused(format!(
-                    "to release segment {number} alone: the oldest go first (J5)"
-                ))),
-                (SegmentsToRelease::One(_), ReleaseOrder::Any) if number == active => {
-                    Err(Error::refused(format!("to release segment {number}: it is still written to")))
-                }
-                // One that is gone already was released before.
-                (SegmentsToRelease::One(_), ReleaseOrder::Any) => {
-                    Ok(self.table.get(number).map(|s| s.number).into_iter().collect())
-                }
-            },
-        }
-    }
-
-    /// Whether the release is durable and claimed; `false`: no room for its record.
-    async fn write_release(&mut self, numbers: &[SegmentNo]) -> bool {
-        let body = encode_release(numbers);
-        let claim = self.active.position();
-        let mut encoder = self.active.encoder(claim);
-        let room = encoder.measure(&[], &Stored::Seal(&body)) + encoder.measure(&[], &Stored::Empty);
-        if encoder.offset + room > self.active.limit {
-            return false;
-        }
-        encoder.push(own::RELEASE, 0, &[], &Stored::Seal(&body));
-        let (parts, next) = encoder.finish();
-        self.write(parts, next).await;
-        self.stats.wrote(next.0 - claim.offset, 0);
-        self.complete_claimed(claim);
-        self.write_claim().await;
-        true
-    }
-
     /// A clean stop: claim, watermark, answer.
     async fn close(mut self) {
         if self.work.claim_due.is_some() {
@@ -471,14 +405,6 @@ impl Writer {
     }
 }
 
-impl SegmentsToRelease {
-    fn number(&self) -> SegmentNo {
-        match self {
-            SegmentsToRelease::Before(number) | SegmentsToRelease::One(number) => *number,
-        }
-    }
-}
-
 /// What a checkpoint carries of a body.
 fn carried(what: Carry, body: &Body) -> Option<Bytes> {
     match (what, body) {
@@ -486,9 +412,4 @@ fn carried(what: Carry, body: &Body) -> Option<Bytes> {
         (Carry::Whole, Body::Seal(plain)) => Some(plain.clone()),
         (Carry::Whole, Body::Raw(parts)) => Some(joined(parts)),
     }
-}
-
-fn no_room(ground: &Ground) -> benteng_host::Error {
-    let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
-    benteng_host::Error::new("release", ground.dir.display(), full)
 }

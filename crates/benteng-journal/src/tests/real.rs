@@ -1,6 +1,7 @@
 //! The same journal on the machine's own disk: what the test machine assumes, holds there.
 
-use super::{STORE, append, small, tags};
+use super::{STORE, append, body_of, small, tags};
+use crate::table::OPEN_FILES_MAX;
 use crate::{Journal, NoCipher, Release};
 
 #[tokio::test]
@@ -31,4 +32,30 @@ async fn the_real_disk_keeps_recycles_and_replays() {
             journal.close().await.expect("closes");
         }
     }
+}
+
+/// Found by reading: every segment that a process had written kept its descriptor, 4,096 for each TiB.
+#[tokio::test]
+#[expect(clippy::disallowed_methods, reason = "it counts the descriptors of this process")]
+async fn i7_files_of_full_segments_are_closed_and_still_read() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = folder.path().canonicalize().expect("it is there");
+    let open_segments = || {
+        let all = std::fs::read_dir("/proc/self/fd").expect("Linux lists them").flatten();
+        let named = all.filter_map(|descriptor| descriptor.path().read_link().ok());
+        named.filter(|path| path.starts_with(&dir) && path.extension().is_some_and(|e| e == "seg")).count()
+    };
+    let (host, cipher) = (benteng_host::real::host(), std::sync::Arc::new(NoCipher));
+    let opened = Journal::open(host, dir.clone(), STORE, small(), cipher, &mut |_| Ok(())).await;
+    let (journal, _) = opened.expect("opens");
+    let mut places = Vec::new();
+    for n in 0..OPEN_FILES_MAX + 20 {
+        places.push(append(&journal, &n.to_string()).await);
+        journal.roll().await.expect("rolls");
+    }
+    assert_eq!(open_segments(), OPEN_FILES_MAX + 1, "with the one that is written to");
+    for (n, place) in places.into_iter().enumerate() {
+        assert_eq!(journal.read(place).await.expect("reads").1, body_of(&n.to_string()));
+    }
+    assert_eq!(open_segments(), OPEN_FILES_MAX + 1);
 }

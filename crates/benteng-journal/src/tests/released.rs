@@ -6,7 +6,7 @@ use super::rules::quiet;
 use super::{Bench, ENTRY, append, segment_path};
 use crate::record::HEADER;
 use crate::segment::HEADER_BYTES;
-use crate::{Body, Journal, Mark, RawBodies, Record, Release};
+use crate::{Body, Journal, Mark, RawBodies, Record, Release, ReleaseOrder, SegmentNo};
 
 /// A whole scrub; returns how many released segments were damaged.
 async fn scrubbed(journal: &Journal) -> u64 {
@@ -96,5 +96,44 @@ fn o6_room_that_is_needed_does_not_wait_for_a_reading() {
         journal.release(Release::Before(newest)).await.expect("releases");
         assert_eq!(scrubbed(&journal).await, 0);
         assert_eq!(used - bench.world.used(), bench.options.segment_bytes);
+    });
+}
+
+/// Seals `count` segments with a record in each.
+async fn sealed(journal: &Journal, count: u64) {
+    for _ in 0..count {
+        append(journal, "satu").await;
+        journal.roll().await.expect("rolls");
+    }
+}
+
+/// Found by reading: after a large deletion, releases failed for want of room on an empty disk.
+#[test]
+fn o6_releases_that_fill_a_segment_go_on_in_the_next() {
+    let mut bench = Bench::new(44);
+    bench.options.release = ReleaseOrder::Any;
+    bench.boot(async |journal, _, _| {
+        sealed(&journal, 200).await;
+        for number in 2..=200 {
+            journal.release(Release::Segment(SegmentNo(number))).await.expect("releases");
+        }
+    });
+    assert_eq!(bench.seen().len(), 1);
+}
+
+/// Found by reading: it read one base for each, and a base grows with the store.
+#[test]
+fn i7_a_start_reads_one_base_for_all_files_that_wait_for_their_reading() {
+    let bench = Bench::new(45);
+    bench.boot(async |journal, _, _| {
+        sealed(&journal, 60).await;
+        journal.release(Release::Before(journal.newest())).await.expect("releases");
+    });
+    bench.world.tamper(&segment_path(30), |bytes| bytes[HEADER_BYTES as usize + HEADER] ^= 1);
+    let before = bench.world.ops();
+    bench.boot(async |journal, _, _| {
+        let ops = bench.world.ops() - before;
+        assert!(ops < 60, "the start asked the disk {ops} times");
+        assert_eq!(scrubbed(&journal).await, 1);
     });
 }
