@@ -15,14 +15,12 @@ use crate::open::changes_of;
 use crate::pipeline::Work;
 use crate::store::Store;
 use crate::tomb::Grave;
-use crate::walk::Walk;
+use crate::walk::{LOOKUPS_AT_ONCE, Walk};
 
 /// Copies under way at once: enough to share an fsync, little memory.
 const COPIES_AT_ONCE: usize = 4;
 /// Tombstones that are written again in one batch of the index; appends wait behind it.
 const TOMBSTONES_AT_ONCE: usize = 512;
-/// Records that are looked up before other tasks have a turn; a segment has up to 30,000 chunks.
-const LOOKUPS_AT_ONCE: usize = 256;
 
 /// What one call of [`Store::clean`] did.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,13 +34,6 @@ pub struct Cleaned {
     /// Corrupt chunks that keep the segment from being released until they are repaired
     /// (appended again) or removed.
     pub corrupt: Vec<ChunkId>,
-}
-
-/// A record of the segment that must not go with it.
-enum Keep {
-    Chunk(ChunkId),
-    Tombstone(ChunkId),
-    Evicted(ChunkId),
 }
 
 impl Store {
@@ -60,25 +51,26 @@ impl Store {
             return Err(Error::Full { free: space.free, total: space.total });
         }
         let mut cleaned = Cleaned { segment: Some(segment.number), ..Cleaned::default() };
-        let keeps = self.keeps(segment.number).await?;
-        let (mut tombstones, mut evicted) = (Vec::new(), Vec::new());
         let mut under_way = Vec::new();
-        for keep in keeps {
-            match keep {
-                Keep::Tombstone(id) => tombstones.push(id),
-                Keep::Evicted(id) => evicted.push(id),
-                Keep::Chunk(id) => {
-                    if let Some(answer) = self.copy_out(id, segment.number, &mut cleaned).await? {
-                        under_way.push(answer);
-                    }
-                    if under_way.len() >= COPIES_AT_ONCE {
-                        settle(&mut under_way).await?;
-                    }
-                }
+        for id in self.living_in(segment.number).await? {
+            under_way.extend(self.copy_out(id, segment.number, &mut cleaned).await?);
+            if under_way.len() >= COPIES_AT_ONCE {
+                settle(&mut under_way).await?;
             }
         }
         settle(&mut under_way).await?;
-        for ids in tombstones.chunks(TOMBSTONES_AT_ONCE) {
+        let (mut tombs, mut removed, mut evicted) = (Vec::new(), Vec::new(), Vec::new());
+        let is_needed = self.need();
+        self.tombs_of(BTreeSet::from([segment.number]), |id, tomb| {
+            tombs.push(id);
+            match tomb.grave {
+                _ if !is_needed(&tomb) => {}
+                Grave::Removed => removed.push(id),
+                Grave::Evicted => evicted.push(id),
+            }
+        })
+        .await?;
+        for ids in removed.chunks(TOMBSTONES_AT_ONCE) {
             self.pipeline.run(Work::Bury(ids.to_vec())).await?;
         }
         for ids in evicted.chunks(TOMBSTONES_AT_ONCE) {
@@ -97,14 +89,14 @@ impl Store {
         }
         self.journal.release(Release::Segment(segment.number)).await?;
         self.segment_is_gone(segment.number);
-        self.forget_tombs().await?;
+        self.forget_tombs(segment.number, &tombs).await?;
         cleaned.released_bytes = segment.bytes;
         metrics::counter!("benteng_chunks_cleaned_bytes_total").increment(segment.bytes);
         Ok(cleaned)
     }
 
-    /// What must be copied out of a segment.
-    async fn keeps(&self, number: SegmentNo) -> Result<Vec<Keep>, Error> {
+    /// The chunks that must be copied out of a segment.
+    async fn living_in(&self, number: SegmentNo) -> Result<Vec<ChunkId>, Error> {
         let mut changes = Vec::new();
         let mut visit = |record: Replayed| {
             changes.extend(changes_of(&record).unwrap_or_default());
@@ -119,7 +111,7 @@ impl Store {
                 Err(e) => return Err(e.into()),
             }
         }
-        let mut keeps = Vec::new();
+        let mut living = Vec::new();
         for (n, change) in (1_usize..).zip(changes) {
             if n.is_multiple_of(LOOKUPS_AT_ONCE) {
                 tokio::task::yield_now().await;
@@ -129,20 +121,13 @@ impl Store {
                     if let Some(Entry::Live(entry)) = self.index.get(header.id)?
                         && entry.place == place
                     {
-                        keeps.push(Keep::Chunk(header.id));
+                        living.push(header.id);
                     }
                 }
                 Change::Bury(..) | Change::Evict(..) => {}
             }
         }
-        self.needed_tombs(&BTreeSet::from([number]), |id, tomb| {
-            keeps.push(match tomb.grave {
-                Grave::Removed => Keep::Tombstone(id),
-                Grave::Evicted => Keep::Evicted(id),
-            });
-        })
-        .await?;
-        Ok(keeps)
+        Ok(living)
     }
 
     /// Writes tombstones of evicted chunks again, but for those that have come back.

@@ -400,18 +400,15 @@ impl Store {
         self.reserve.look().await.map(drop)
     }
 
-    /// How full the store is; the device as last looked at.
+    /// How full the store is; the device as last looked at. Requests ask this: it looks at no segment.
     pub fn usage(&self) -> Usage {
-        let segments = self.journal.segments();
-        let used: u64 = segments.iter().map(|segment| segment.bytes).sum();
         let (live_bytes, chunks) = self.index.uses(|uses| (uses.live_bytes, uses.chunks));
         let (device_free, device_total, under_reserve) = self.reserve.last();
         Usage {
             live_bytes,
-            dead_bytes: used.saturating_sub(live_bytes),
             chunks,
             quarantined: self.index.quarantined().len() as u64,
-            segments: segments.len() as u64,
+            segments: self.journal.segment_count(),
             device_free,
             device_total,
             under_reserve,

@@ -5,6 +5,7 @@ mod bytes;
 mod clean;
 mod crash;
 mod kv;
+mod large;
 mod rules;
 #[path = "../../benteng-journal/src/tests/world.rs"]
 mod world;

@@ -9,8 +9,6 @@ use benteng_journal::{Place, SegmentNo};
 pub struct Usage {
     /// Bytes of records of chunks that can be read.
     pub live_bytes: u64,
-    /// Bytes of segments that hold nothing live: removed chunks, tombstones, copies.
-    pub dead_bytes: u64,
     /// Chunks, quarantined ones included.
     pub chunks: u64,
     /// Quarantined chunks.

@@ -13,6 +13,8 @@ use crate::tomb::Tomb;
 
 /// Rows that are read without a rest.
 const PAGE: usize = 1024;
+/// Records that are looked up before other tasks have a turn; a segment has up to 30,000 chunks.
+pub(crate) const LOOKUPS_AT_ONCE: usize = 256;
 
 /// Rows as they are now, in the order of their ids; `None` behind the end.
 type Page<T> = Result<Option<Vec<(ChunkId, T)>>, Error>;

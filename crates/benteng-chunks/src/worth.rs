@@ -1,5 +1,5 @@
 //! Which segment to clean: the sealed one with the most dead bytes, if they are a quarter of it and nothing has died in
-//! it for a while, or three quarters have been dead for as long; any at all when the device is under its reserve. A damaged
+//! it for a while, or three quarters have been dead for as long; any that gives room when the device is under its reserve. A damaged
 //! one before all others, also if a corrupt chunk will keep it: its sound ones must not wait there for a repair that may never come.
 //!
 //! What is written together often dies together: copying the living out of a segment that is dying is work for nothing
@@ -17,6 +17,8 @@ use crate::store::Store;
 
 /// Share of dead bytes, in percent, from which on further deaths put a segment's cleaning off no more: little is left to copy.
 const MOSTLY: u64 = 75;
+/// Share of a segment, in percent, that its cleaning must give back even under the reserve.
+const GAIN_MIN: u64 = 1;
 /// Bytes of a tombstone alone in its record; together they take less.
 const TOMBSTONE: u64 = 96;
 
@@ -71,7 +73,9 @@ impl Store {
                 // This gives no room back.
                 return (has_sound && !pressed && live < free).then_some((segment, live, (true, dead)));
             }
-            let worth = pressed
+            // Copies would lie beside as much overhead again, and be copied for its sake without end.
+            let gains = live == 0 || dead > segment.overhead + used * GAIN_MIN / 100;
+            let worth = (pressed && gains)
                 || (settled.contains(&segment.number) && dead * 100 >= used * self.options.clean_percent);
             // A damaged one goes first, whatever lives in it: a start that replays it would lose some of that.
             let rank = (damaged.contains(&segment.number) && live < free, dead);

@@ -16,6 +16,7 @@ struct State {
     now: Map,
     flushed: Map,
     since: Vec<Batch>,
+    rows_read: usize,
 }
 
 #[derive(Default)]
@@ -60,6 +61,11 @@ impl MemoryKv {
         state.since.clear();
     }
 
+    /// Rows that were asked for or scanned.
+    pub(crate) fn rows_read(&self) -> usize {
+        self.state().rows_read
+    }
+
     pub(crate) fn unflushed(&self) -> usize {
         self.state().since.len()
     }
@@ -82,12 +88,14 @@ impl MemoryKv {
 
 impl KvView for MemoryKv {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
+        self.state().rows_read += 1;
         Ok(self.state().now.get(key).cloned())
     }
 
     fn scan(&self, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit) -> Result<()> {
         let map = self.state().now.clone();
         for (key, value) in map.range(from.to_vec()..).take_while(|(key, _)| to.is_empty() || key[..] < *to) {
+            self.state().rows_read += 1;
             if visit(key, value) == ControlFlow::Break(()) {
                 break;
             }

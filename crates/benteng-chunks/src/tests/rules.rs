@@ -127,9 +127,9 @@ fn evicted_chunks_give_their_room_back_and_may_return() {
         store.append(chunk(4, LEN)).await.expect("comes back");
         assert!(matches!(store.append(chunk(29, LEN)).await, Err(Error::Removed { .. })), "I8");
         assert_reads(&store, 4, LEN).await;
-        let before = store.usage().dead_bytes;
+        let before = store.written();
         while store.clean().await.expect("cleans").released_bytes > 0 {}
-        assert!(store.usage().dead_bytes < before, "O6: {:?}", store.usage());
+        assert!(store.written() < before, "O6: {:?}", store.usage());
     });
     bench.world.power_loss(Loss::Drop);
     bench.kv.lose_all();
