@@ -107,12 +107,9 @@ async fn supervise(core: Arc<Core>, rpc: Arc<Rpc>, book: PeerBook, own: Own, dir
     ));
     running.push(spawn(
         "strays",
-        looping(
-            &core,
-            "strays",
-            10 * idle,
-            |core| async move { strays::round(&core).await.map(|_| Next::Later) },
-        ),
+        looping(&core, "strays", 10 * idle, |core| async move {
+            strays::round(&core).await.map(|()| Next::Later)
+        }),
     ));
     running.push(spawn(
         "gauges",

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use benteng_host::{KvView, probe, rest};
+use benteng_host::{KvView, probe, rest, sleep};
 use benteng_meta::ids::*;
 use benteng_meta::{PlacementRow, RepairRow, key, query};
 use tokio::sync::{RwLock, RwLockReadGuard};
@@ -21,6 +21,8 @@ use crate::{Error, Result};
 const PAGE: usize = 256;
 /// How long a holder may take to say what it has.
 const ASK: Duration = Duration::from_secs(5);
+/// How many times as long as a round took nothing is done, if all that it found had to stay.
+const REST_IN_VAIN: u32 = 9;
 
 /// Groups that this node has left.
 #[derive(Default)]
@@ -68,10 +70,10 @@ pub(crate) fn any_waits(core: &Core, view: &dyn KvView, published: StateSeq) -> 
     Ok(rows.iter().any(|(_, row)| row.target.is_none() && row.since >= published))
 }
 
-/// One round. Returns whether anything was given up.
+/// One round.
 ///
 /// Errors: the disk's, or no quorum; what is left is tried again.
-pub(crate) async fn round(core: &Core) -> Result<bool> {
+pub(crate) async fn round(core: &Core) -> Result<()> {
     core.gateway.origin()?;
     let ripe = {
         let view = core.group.local()?;
@@ -80,8 +82,9 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
         core.strays.ripe(core.me, &rows, floor)
     };
     if ripe.is_empty() {
-        return Ok(false);
+        return Ok(());
     }
+    let round_began = core.host.clock.now();
     let (mut after, mut evicted, mut kept) = (None, 0_u64, BTreeSet::new());
     loop {
         let began = core.host.clock.now();
@@ -99,16 +102,18 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
         evicted += u64::try_from(gone.len()).unwrap_or(u64::MAX);
         kept.extend(chunks.iter().filter(|chunk| !gone.contains(chunk)).map(|chunk| chunk.placement_group()));
     }
-    let mut cleared = core.strays.cleared.lock().unwrap_or_else(PoisonError::into_inner);
-    cleared.extend(ripe.difference(&kept));
-    drop(cleared);
+    core.strays.cleared.lock().unwrap_or_else(PoisonError::into_inner).extend(ripe.difference(&kept));
     if evicted > 0 {
         probe("strays_evicted");
         tracing::info!(chunks = evicted, "chunks of groups that moved away are given up");
         core.progress.evicted.fetch_add(evicted, Ordering::Relaxed);
         metrics::counter!("benteng_objects_chunks_evicted_total").increment(evicted);
+    } else if !kept.is_empty() {
+        // A deleted chunk stays for a day, and each round reads the whole index for it.
+        let took = core.host.clock.now().since(round_began);
+        sleep(&*core.host.clock, (took * REST_IN_VAIN).min(core.limits.sweep)).await;
     }
-    Ok(evicted > 0)
+    Ok(())
 }
 
 /// Gives up those of `chunks` that others surely hold. Returns which.
