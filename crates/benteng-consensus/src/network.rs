@@ -33,7 +33,7 @@ use crate::wire::*;
 const INSTALL_DEADLINE: Duration = Duration::from_secs(3600);
 /// A stream ends that has owed an answer for so long, or up to twice that. Raft purges no entry that a stream has still to
 /// deliver: a follower whose disk hangs would fill the leader's (I7).
-const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
+pub(crate) const ANSWER_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Makes a client for each member.
 #[derive(Clone)]

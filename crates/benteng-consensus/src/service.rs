@@ -1,18 +1,21 @@
 //! What other nodes ask of this group.
 
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Fut, Wall};
+use benteng_host::{Fut, Wall, timeout};
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::NodeId;
 use benteng_rpc::{Inbound, Lane, Outbound, Refusal, Reply, Request, Service};
 use bytes::Bytes;
 use futures::StreamExt;
+use openraft::errors::RaftError;
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 
 use crate::group::Inner;
 use crate::methods::{self, code};
+use crate::network::ANSWER_DEADLINE;
 use crate::types::Types;
 use crate::wire::*;
 use crate::{install, propose, read};
@@ -80,12 +83,12 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
         methods::APPEND => append(inner, body(request)?).await,
         methods::VOTE => {
             let rpc = body::<WireVoteRequest>(request)?.into();
-            let answer = inner.raft.vote(rpc).await.map_err(|e| stopped(&e))?;
+            let answer = in_time(inner, inner.raft.vote(rpc)).await?;
             Ok(codec::encode(&WireVoteResponse::from(&answer)))
         }
         methods::PRE_VOTE => {
             let rpc = body::<WireVoteRequest>(request)?.into();
-            let answer = inner.raft.pre_vote(rpc).await.map_err(|e| stopped(&e))?;
+            let answer = in_time(inner, inner.raft.pre_vote(rpc)).await?;
             Ok(codec::encode(&WireVoteResponse::from(&answer)))
         }
         methods::TRANSFER_LEADER => {
@@ -132,11 +135,22 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
     }
 }
 
+/// Raft's answer, which may wait for the disk. Behind one that hangs, calls that were given up long ago would take all
+/// places of their connection, and nobody could ask what is wrong here (I7).
+async fn in_time<T>(
+    inner: &Inner,
+    answer: impl Future<Output = Result<T, RaftError<Types>>>,
+) -> Result<T, Refusal> {
+    let within = if planted(Bug::HeartbeatsPileUp) { Duration::from_hours(24) } else { ANSWER_DEADLINE };
+    let answer = timeout(&*inner.host.clock, within, answer).await;
+    answer.map_err(|_| stopped(&"raft does not answer; look at this node's disk"))?.map_err(|e| stopped(&e))
+}
+
 async fn append(inner: &Inner, wire: WireAppend) -> Answered {
     let rpc: AppendEntriesRequest<Types> = wire.try_into().map_err(malformed)?;
     let prev = rpc.prev_log_id;
     let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
-    let answer = inner.raft.append_entries(rpc).await.map_err(|e| stopped(&e))?;
+    let answer = in_time(inner, inner.raft.append_entries(rpc)).await?;
     let result: StreamAppendResult<Types> = match answer {
         // Nothing before nothing cannot conflict.
         openraft::raft::AppendEntriesResponse::Conflict if prev.is_none() => {

@@ -101,6 +101,10 @@ bugs! {
     StragglersAwaited = "I7",
     /// The last copy is left to repair after a fixed time, also if all holders are slow.
     HedgedUnderLoad = "I1",
+    /// A peer counts as down, and loses its connection, for a call that only waits for its disk.
+    SlowIsDown = "I1",
+    /// Heartbeats wait for a disk that hangs until no other call finds a place.
+    HeartbeatsPileUp = "I7",
     /// A transfer of a snapshot ends with the connection on which it was offered.
     TransferBeginsAnew = "S5",
     /// A received snapshot is written over the rows in use.

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use benteng_host::{Clock, Mono, probe};
+use benteng_host::planted::{Bug, planted};
+use benteng_host::{Clock, Elapsed, Mono, probe, timeout};
 use benteng_meta::ids::NodeId;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -94,7 +95,9 @@ struct State {
     calls: BTreeMap<u64, Call>,
     streams: BTreeMap<u64, Arc<Pipe>>,
     next_id: u64,
-    /// When the unanswered ping was sent.
+    /// The id of the latest ping.
+    last_ping: u64,
+    /// When the watch over silence sent its unanswered ping.
     pinged: Option<Mono>,
     closed: Option<String>,
 }
@@ -113,10 +116,17 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// The reply. Errors: `Refused`, `Closed`.
-    pub(crate) async fn reply(mut self) -> Result<Reply> {
+    /// The reply; a ping follows the call if that takes longer than `ping_after`. Errors: `Refused`, `Closed`.
+    pub(crate) async fn reply(mut self, ping_after: Duration) -> Result<Reply> {
         let node = self.link.peer;
-        match (&mut self.reply).await {
+        let reply = match timeout(&*self.link.clock, ping_after, &mut self.reply).await {
+            Ok(reply) => reply,
+            Err(Elapsed) => {
+                self.link.ping_behind(self.id);
+                (&mut self.reply).await
+            }
+        };
+        match reply {
             Ok(Ok(reply)) => Ok(reply),
             Ok(Err(Refusal { code, message })) => Err(Error::Refused { node, code, message }),
             Err(_) => Err(Error::Closed { node, why: self.link.why_closed() }),
@@ -328,6 +338,23 @@ impl Link {
         drop(gone);
     }
 
+    /// Gives the peer something to answer behind the call `id`, which takes long: see [`Link::suspect`].
+    fn ping_behind(&self, id: u64) {
+        let state = self.state();
+        let needed = state.last_ping.max(self.proven.load(Ordering::Relaxed)) < id;
+        if needed && state.closed.is_none() && !planted(Bug::SlowIsDown) {
+            self.ping(state);
+        }
+    }
+
+    fn ping(&self, mut state: MutexGuard<'_, State>) {
+        let id = state.next_id;
+        (state.last_ping, state.next_id) = (id, id + 1);
+        state.queue.push_back((id, Message::Ping));
+        drop(state);
+        self.queued.notify_one();
+    }
+
     /// After a call's deadline: drops the connection, unless the peer has answered something
     /// that was written after the call. Then the connection moves and only the service is slow.
     pub(crate) fn suspect(&self, id: u64) {
@@ -402,12 +429,8 @@ impl Link {
                     _ => {}
                 }
                 if quiet >= self.tick_every() {
-                    let id = state.next_id;
-                    state.next_id += 1;
                     state.pinged = Some(now);
-                    state.queue.push_back((id, Message::Ping));
-                    drop(state);
-                    self.queued.notify_one();
+                    self.ping(state);
                 }
             }
             End::Dialling => {

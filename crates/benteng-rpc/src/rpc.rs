@@ -201,7 +201,7 @@ impl Rpc {
     ///
     /// Errors: `Unreachable` and `TooLarge`, nothing was sent; `Refused`; `DeadlinePassed` and
     /// `Closed`, the outcome is unknown ([`Error::is_unknown`]). After a deadline the lane's
-    /// connection is dropped, unless the peer answered something written later.
+    /// connection is dropped, unless the peer answered something written later; a ping is, after a quarter of the time.
     /// Cancellation: the peer may have acted or may yet act.
     pub async fn call(&self, to: NodeId, lane: Lane, request: Request, deadline: Duration) -> Result<Reply> {
         let counters = self.core.counters.lane(lane);
@@ -233,7 +233,7 @@ impl Rpc {
                 match link.begin(place, request) {
                     Ok(pending) => {
                         progress.sent = Some((link.clone(), pending.id));
-                        return pending.reply().await;
+                        return pending.reply(deadline / 4).await;
                     }
                     // It closed under our hands and nothing was sent: dial anew.
                     Err(unsent) => request = unsent,

@@ -44,6 +44,17 @@ async fn a_slow_service_does_not_cost_the_connection_if_later_calls_are_answered
     assert_eq!(pair.net.connects(), 1);
 }
 
+/// As a heartbeat does that waits for a follower's disk, long before the watch over silence would ask.
+#[tokio::test]
+async fn a_slow_call_that_nothing_follows_does_not_cost_the_connection() {
+    let pair = Pair::new(Limits { silence: 10 * SOON, ..limits() }).await;
+    let slow = pair.me.call(PEER, Lane::Unary, ask(method::NEVER, &[]), 10 * SHORT).await;
+    assert!(matches!(slow, Err(Error::DeadlinePassed { .. })));
+    assert!(pair.me.up(PEER), "a slow service is not a dead node");
+    pair.echo().await.unwrap();
+    assert_eq!(pair.net.connects(), 1);
+}
+
 #[tokio::test]
 async fn other_calls_on_a_dropped_link_learn_that_their_outcome_is_unknown() {
     let pair = Pair::new(limits()).await;

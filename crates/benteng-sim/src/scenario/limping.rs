@@ -12,10 +12,13 @@ use crate::stage::{Played, Stage, broken};
 pub(super) const ALL: &[Scenario] = &[
     Scenario::new("s2_the_leaders_disk_hangs", &[Bug::HungLeaderStays], the_leaders_disk_hangs).with(coarse),
     Scenario::new("s2_the_leaders_disk_limps", &[], the_leaders_disk_limps).with(coarse),
+    Scenario::new("i7_a_disk_hangs_for_minutes", &[Bug::HeartbeatsPileUp], a_disk_hangs_for_minutes)
+        .with(coarse),
     Scenario::new("i7_a_holder_limps", &[Bug::StragglersAwaited], a_holder_limps).with(coarse),
     Scenario::new("i7_no_read_of_a_disk_ends", &[], no_read_of_a_disk_ends).with(coarse),
     Scenario::new("i1_a_straggler_stands_in", &[], a_straggler_stands_in).with(coarse),
-    Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad], all_disks_are_slow).with(coarse),
+    Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad, Bug::SlowIsDown], all_disks_are_slow)
+        .with(coarse),
     Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(coarse),
 ];
 
@@ -62,13 +65,30 @@ fn the_leaders_disk_hangs(stage: &mut Stage) -> Played {
         Err(e) if e.to_string().contains("hangs") => {}
         other => broken!("a node whose disk hangs says {other:?}"),
     }
-    let objects = stage.node(one)?.objects();
-    let status = stage.run(async move { objects.status().await.map_err(|e| e.to_string()) })??;
-    if !status.reasons.iter().any(|why| why.contains(&format!("the disk of node {leader} hangs"))) {
-        broken!("the status says {:?}", status.reasons);
-    }
+    status_names(stage, one, leader)?;
     stage.until("the node serves again", 20, |_| hung.ready().is_ok())?;
     stage.reads(leader, "banyak-0", 0)?;
+    stage.converges()
+}
+
+fn status_names(stage: &mut Stage, asked: u64, hung: u64) -> Played {
+    let objects = stage.node(asked)?.objects();
+    let status = stage.run(async move { objects.status().await.map_err(|e| e.to_string()) })??;
+    if !status.reasons.iter().any(|why| why.contains(&format!("the disk of node {hung} hangs"))) {
+        broken!("the status says {:?}", status.reasons);
+    }
+    Ok(())
+}
+
+/// For more heartbeats than a connection has places.
+fn a_disk_hangs_for_minutes(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    stage.machine(one)?.disk.stall(Duration::from_secs(220));
+    stage.put(leader, "macet", 1, 100)?;
+    stage.ms(210_000)?;
+    status_names(stage, leader, one)?;
+    let hung = stage.node(one)?;
+    stage.until("the node serves again", 30, |_| hung.ready().is_ok())?;
     stage.converges()
 }
 
@@ -139,7 +159,12 @@ fn all_disks_are_slow(stage: &mut Stage) -> Played {
     for (node, ms) in [(leader, 700), (one, 600), (other, 650)] {
         syncs_take(stage, node, ms)?;
     }
+    let before = stage.count("rpc_link_dropped");
     writes_have_all_copies(stage, leader, 0..8)?;
+    let dropped = stage.count("rpc_link_dropped") - before;
+    if dropped > 0 {
+        broken!("I1: {dropped} connections were dropped, and their peers held for down, for a slow disk");
+    }
     if stage.count("slow_leader_resigns") > 0 {
         broken!("S2: a leader has resigned that is about as fast as the others");
     }
