@@ -29,7 +29,7 @@ impl Group {
         read.map_err(|e| Error::Stopped(format!("the Raft log cannot be read again: {e}")))
     }
 
-    /// Reads the ordered store behind the key `after` until about `budget` bytes.
+    /// Reads the ordered store behind the mark `after` until about `budget` bytes.
     ///
     /// Errors: `State`, the disk does not read, or the store is damaged; that is mended from now on (S6).
     pub async fn scrub_store(&self, after: Option<Bytes>, budget: u64) -> Result<Verified> {

@@ -131,9 +131,9 @@ pub trait Kv: KvView {
     /// Makes everything durable that was written before the call.
     fn flush(&self) -> Fut<Result<()>>;
 
-    /// Reads what is stored behind the key `after` again, from the device rather than from a cache, and holds it
+    /// Reads what is stored again, behind the mark `after` of an earlier call, from the device rather than from a cache, and holds it
     /// against its checksums until about `budget` bytes are read (I4). What is not durable yet need not be read.
-    /// A store of 64 MiB or more may take a sixty-fourth of itself for the budget.
+    /// A file that was begun is read to its end. What is written after a pass has begun may be left to the next.
     ///
     /// Errors: damage is `InvalidData`; anything else says nothing about the bytes.
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>>;
@@ -165,9 +165,9 @@ pub trait Kv: KvView {
 /// What one step of [`Kv::verify`] has read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
-    /// Bytes of keys and values.
+    /// Bytes, as they are stored.
     pub bytes: u64,
-    /// The last key that was read, to go on behind it; `None`: the end was reached.
+    /// A mark of the store's own, to go on behind it; `None`: the end was reached.
     pub next: Option<Bytes>,
 }
 

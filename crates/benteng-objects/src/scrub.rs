@@ -141,8 +141,8 @@ impl Pass {
 #[derive(Default)]
 pub(crate) struct Scrubbing {
     pass: Mutex<Pass>,
-    /// The key of the ordered store that was read last, and the bytes that were read up to it.
-    store_after: Mutex<Option<(Bytes, u64)>>,
+    /// How far the ordered store was read.
+    store_after: Mutex<Option<Bytes>>,
     /// Grows with each pass that is asked for: a slice of an older one does not count any more.
     asked: AtomicU64,
     wake: Notify,
@@ -371,7 +371,7 @@ async fn log(core: &Core, mark: Mark, budget: u64, asked: u64) -> Result<Step, C
     let found = u64::from(done.damaged);
     metrics::counter!("benteng_raft_log_scrub_found_total").increment(found);
     core.scrubbing.change(|pass| pass.log_found += found);
-    // The ordered store is next, from its first key: a pass that was broken off may have stood within it.
+    // The ordered store is next, from its beginning: a pass that was broken off may have stood within it.
     *core.scrubbing.store_after.lock().unwrap_or_else(PoisonError::into_inner) = None;
     Ok(advance(core, asked, done.bytes, |pass| pass.part = done.next.map_or(Part::Store, Part::Log)))
 }
@@ -379,11 +379,11 @@ async fn log(core: &Core, mark: Mark, budget: u64, asked: u64) -> Result<Step, C
 /// Reads the next stretch of the ordered store. Returns its bytes, and whether its end was reached.
 async fn read_store(core: &Core, budget: u64) -> Result<(u64, bool), CopyError> {
     let position = || core.scrubbing.store_after.lock().unwrap_or_else(PoisonError::into_inner);
-    let (after, so_far) = position().clone().map_or((None, 0), |(key, bytes)| (Some(key), bytes));
-    let read = core.group.scrub_store(after, pace::of_store(budget, so_far)).await;
+    let after = position().clone();
+    let read = core.group.scrub_store(after, budget).await;
     let done = read.map_err(|e| CopyError::Failed(e.to_string()))?;
     let ended = done.next.is_none();
-    *position() = done.next.map(|key| (key, so_far + done.bytes));
+    *position() = done.next;
     Ok((done.bytes, ended))
 }
 

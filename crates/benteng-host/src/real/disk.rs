@@ -19,8 +19,8 @@ use nix::sys::statvfs::statvfs;
 use rustix::buffer::spare_capacity;
 use rustix::io::{ReadWriteFlags, pread, preadv2, pwritev};
 
+pub(super) use self::direct::Direct;
 use self::direct::LARGE;
-pub(super) use self::direct::{Direct, can_bypass};
 use super::pool::{Pace, Pool};
 use crate::{Buffer, Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
 

@@ -70,7 +70,8 @@ impl RocksKv {
         let object: Arc<str> = path.display().to_string().into();
         let condemned = succession::settle(path).map_err(|e| Error::new("open store", &object, e))?;
         if path.join(manifest::CURRENT).exists() {
-            manifest::check(path).map_err(|e| Error::new("open store", &object, e))?;
+            manifest::check(path, manifest::End::MayBeTorn)
+                .map_err(|e| Error::new("open store", &object, e))?;
         }
         let was_damaged = succession::is_marked(path);
         let pace = MergePace::default();
@@ -205,12 +206,11 @@ impl Kv for RocksKv {
     }
 
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>> {
-        let (queue, object, path) = (self.verifier.queue().clone(), self.object.clone(), self.path.clone());
+        let (queue, object, db) = (self.verifier.queue().clone(), self.object.clone(), self.db.clone());
         let (held, detours) = (self.held.clone(), self.detours.clone());
         Box::pin(async move {
             let read = move || {
-                let done =
-                    verify::read_again(&path, after.as_deref(), budget).map_err(|e| detours.heed(e))?;
+                let done = verify::read_again(&db, after.as_deref(), budget).map_err(|e| detours.heed(e))?;
                 if done.next.is_none() {
                     held.catch_up()?;
                 }

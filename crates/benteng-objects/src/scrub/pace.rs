@@ -14,8 +14,6 @@ const RESTS: u32 = 19;
 /// A pass that is behind reads so many times what is planned. The last quarter of the period then has room for all once more:
 /// small chunks are read a second time, with their segments.
 const HASTE: u64 = 4;
-/// After so many stretches of the ordered store they begin to grow.
-const EVEN_STRETCHES: u64 = 64;
 
 /// Where a pass stands.
 #[derive(Clone, Copy, Debug)]
@@ -60,12 +58,6 @@ impl Standing {
         let budget = self.whole.clamp(1, SLICE_MIN);
         Slice { pause: at_its_rate(budget), budget, rests: RESTS }
     }
-}
-
-/// Bytes of the next stretch of the ordered store, of which a pass has read `so_far`. Rows with ascending keys may come faster
-/// than `budget` for ever; a stretch sees those of one moment, so one that is long enough gets past them.
-pub(super) fn of_store(budget: u64, so_far: u64) -> u64 {
-    budget.max(so_far / EVEN_STRETCHES)
 }
 
 #[cfg(test)]
@@ -121,16 +113,6 @@ mod tests {
             let pass = Standing { whole: 10 << 30, asked_rate: Some(rate), ..LARGE };
             let (age, busy) = played(pass, pass.whole);
             assert_eq!(age, 20 * busy + Duration::from_secs(pass.whole / rate));
-        }
-    }
-
-    #[test]
-    fn i4_a_pass_overtakes_rows_that_come_faster_than_its_slices() {
-        let coming = 20 * SLICE_MIN;
-        let (mut read, mut written, mut age) = (0, coming, Duration::ZERO);
-        while read + of_store(SLICE_MIN, read) < written {
-            (read, written, age) = (read + of_store(SLICE_MIN, read), written + coming, age + APART);
-            assert!(age < DAY / 12, "{read} of {written}");
         }
     }
 

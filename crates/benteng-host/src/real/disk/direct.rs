@@ -143,11 +143,6 @@ impl Direct {
     }
 }
 
-/// Whether the file system of `file` goes this way; a warning the first time that one does not.
-pub(in crate::real) fn can_bypass(file: &fs::File) -> bool {
-    reopen(file, OFlag::O_RDONLY).inspect_err(refused).is_ok()
-}
-
 fn refused(error: &io::Error) {
     static SAID: Once = Once::new();
     SAID.call_once(|| {

@@ -4,7 +4,7 @@
 //! and every sync on it waits meanwhile. And a merge takes from caches what it can: it does not see what has rotted
 //! beneath them. So each table gets a second name (link(2)), which keeps it until its turn comes, also over a crash.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use super::{io_error, table, verify};
 use crate::real::disk::Direct;
 
 /// Endings of a table's own name, and of its second one, which RocksDB leaves alone.
-const OWN: &str = "sst";
+pub(super) const OWN: &str = "sst";
 const HELD: &str = "held";
 /// Merged tables that wait at most (I7): older ones go unread, and without a rest.
 const WAITING_MAX: usize = 256;
@@ -126,10 +126,7 @@ impl Held {
             return Ok(());
         }
         // Only what the store lists is finished.
-        for live in db.live_files().map_err(io_error)? {
-            let Some((number, _)) = parse(Path::new(&live.name)).filter(|(n, _)| !held.contains(n)) else {
-                continue;
-            };
+        for number in listed(db)?.into_keys().filter(|number| !held.contains(number)) {
             match fs::hard_link(self.path(number, OWN), self.path(number, HELD)) {
                 // Merged, or held, meanwhile.
                 Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists) => {}
@@ -159,12 +156,22 @@ impl Held {
     }
 
     fn path(&self, number: u64, ending: &str) -> PathBuf {
-        self.dir.join(format!("{number:06}.{ending}"))
+        path_of(&self.dir, number, ending)
     }
 
     fn reading(&self) -> MutexGuard<'_, Reading> {
         self.reading.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The tables that `db` is made of now: their bytes, by number.
+pub(super) fn listed(db: &DB) -> io::Result<BTreeMap<u64, u64>> {
+    let tables = db.live_files().map_err(io_error)?;
+    Ok(tables.iter().filter_map(|live| Some((parse(Path::new(&live.name))?.0, live.size as u64))).collect())
+}
+
+pub(super) fn path_of(dir: &Path, number: u64, ending: &str) -> PathBuf {
+    dir.join(format!("{number:06}.{ending}"))
 }
 
 /// Of `000042.sst`, 42 and `sst`. RocksDB uses no number twice for a table that it has listed.

@@ -19,9 +19,18 @@ const BLOCK: u64 = 32 << 10;
 /// What RocksDB adds to a checksum that it stores (`util/crc32c.h`).
 const MASK: u32 = 0xa282_ead8;
 
-/// Checks the list of the store in `dir`; its last record may be unfinished. Errors: damage is `InvalidData`.
-pub(super) fn check(dir: &Path) -> io::Result<()> {
-    read(dir).map_err(|e| match e.to_string() {
+/// How a sound list ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    /// At a start: in half a record, or in zeros where the file's length has outlasted a power cut that its bytes have not.
+    MayBeTorn,
+    /// In an open store, which has begun a list of its own; but for the moment of an append.
+    Whole,
+}
+
+/// Checks the list of the store in `dir`. Errors: damage is `InvalidData`.
+pub(super) fn check(dir: &Path, end: End) -> io::Result<()> {
+    read(dir, end).map_err(|e| match e.to_string() {
         why if is_lost(&why) => damaged(&format!("{CURRENT}, or the file that it names: {why}")),
         _ => e,
     })
@@ -31,7 +40,7 @@ fn damaged(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the list of tables is damaged: {why}"))
 }
 
-fn read(dir: &Path) -> io::Result<()> {
+fn read(dir: &Path, end: End) -> io::Result<()> {
     let current = fs::read(dir.join(CURRENT))?;
     let name = str::from_utf8(&current).ok().and_then(|line| line.strip_suffix('\n'));
     let name = name.filter(|name| name.strip_prefix("MANIFEST-").is_some_and(|n| n.parse::<u64>().is_ok()));
@@ -41,7 +50,7 @@ fn read(dir: &Path) -> io::Result<()> {
     loop {
         block.clear();
         let len = (&file).take(BLOCK).read_to_end(&mut block)? as u64;
-        if !is_sound(&block, len < BLOCK) {
+        if at + len == 0 && end == End::Whole || !is_sound(&block, len < BLOCK, end) {
             return Err(damaged(&format!("{name}, in the block at byte {at}")));
         }
         if len < BLOCK {
@@ -52,20 +61,20 @@ fn read(dir: &Path) -> io::Result<()> {
 }
 
 /// A record is a checksum, a length, and what the checksum covers: a type and so many bytes.
-fn is_sound(mut block: &[u8], is_last: bool) -> bool {
-    // Zeros fill up a block, and a file whose length has outlasted a power cut that its bytes have not.
+fn is_sound(mut block: &[u8], is_last: bool, end: End) -> bool {
+    // Up to six zeros fill up a block.
     while let [c0, c1, c2, c3, l0, l1, rest @ ..] = block
         && !rest.is_empty()
-        && block.iter().any(|byte| *byte != 0)
+        && (end == End::Whole || block.iter().any(|byte| *byte != 0))
     {
         let crc = u32::from_le_bytes([*c0, *c1, *c2, *c3]).wrapping_sub(MASK).rotate_left(15);
         match rest.split_at_checked(1 + usize::from(u16::from_le_bytes([*l0, *l1]))) {
             Some((covered, next)) if crc32_iscsi(covered) == crc => block = next,
             Some(_) => return false,
-            None => return is_last && !ends_within(rest, crc),
+            None => return is_last && end == End::MayBeTorn && !ends_within(rest, crc),
         }
     }
-    true
+    !is_last || end == End::MayBeTorn || block.is_empty()
 }
 
 /// Whether a record with this checksum is all there, whatever its length says.

@@ -1,6 +1,6 @@
 //! How RocksDB is set for a node, and why.
 
-use rocksdb::{BlockBasedOptions, Cache, ChecksumType, DBCompressionType, Env, Options};
+use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, ChecksumType, DBCompressionType, Env, Options};
 
 use super::pace::MergePace;
 
@@ -12,8 +12,13 @@ pub(super) const TABLES_SLOWING: u8 = 20;
 /// Bytes of a table that a merge writes, and so of what is freed at once: syncs wait while a device discards it. Twice as
 /// many in each deeper level, which is merged more seldom, so that a large store has no more files than can be open.
 const TABLE_BYTES: u64 = 8 << 20;
+/// Bytes that are read and cached as one: of rows, of an index, of a filter.
+const BLOCK_BYTES: usize = 16 << 10;
 /// A command asks every table for keys that are in none of them: with 10 bits a key, one in five was looked for in vain.
-pub(super) const FILTER_BITS: f64 = 16.0;
+const FILTER_BITS: f64 = 16.0;
+/// Bytes of the list of tables from which on it is written anew, if it has grown sixfold. By itself RocksDB lets it reach a
+/// GiB, and a start replays all of it.
+const MANIFEST_BYTES: usize = 4 << 20;
 
 /// Threads that flush, and as many that merge. RocksDB has them once for the process: with fewer than there are stores,
 /// one store waits through the pauses of another.
@@ -51,7 +56,7 @@ impl RocksOptions {
 pub(super) fn database_options(memory: &RocksOptions, pace: MergePace) -> Result<Options, rocksdb::Error> {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
-    table.set_block_size(16 << 10);
+    table.set_block_size(BLOCK_BYTES);
     // A seek walks from the last whole key on, in every table: half the default way, for a hundredth more bytes.
     table.set_block_restart_interval(8);
     // RocksDB's own choices so far; `table` reads no others.
@@ -59,6 +64,10 @@ pub(super) fn database_options(memory: &RocksOptions, pace: MergePace) -> Result
     table.set_checksum_type(ChecksumType::XXH3);
     table.set_index_block_restart_interval(1);
     table.set_bloom_filter(FILTER_BITS, false);
+    // Those of a large store are many times the cache. In one piece, a lookup would read up to a MiB of them.
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
+    table.set_metadata_block_size(BLOCK_BYTES);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
 
@@ -94,8 +103,59 @@ pub(super) fn database_options(memory: &RocksOptions, pace: MergePace) -> Result
     // Else whoever is the last to read merged tables removes them: a thread that serves requests.
     options.set_avoid_unnecessary_blocking_io(true);
     options.set_max_open_files(1000);
+    options.set_max_manifest_file_size(MANIFEST_BYTES);
     // RocksDB's own text log.
     options.set_max_log_file_size(4 << 20);
     options.set_keep_log_file_num(4);
     Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
+    use rocksdb::{DB, PerfContext, PerfMetric, SstFileWriter};
+
+    use super::*;
+
+    fn options(block_cache_bytes: usize) -> Options {
+        let memory = RocksOptions { block_cache_bytes, ..RocksOptions::default() };
+        database_options(&memory, MergePace::default()).expect("has threads")
+    }
+
+    #[test]
+    fn i7_a_lookup_reads_a_few_blocks_though_no_filter_fits_the_cache() {
+        const ROWS: u32 = 200_000;
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let (options, path) = (options(64 << 10), dir.path().join("table"));
+        let mut table = SstFileWriter::create(&options);
+        table.open(&path).expect("opens");
+        (0..ROWS).for_each(|n| table.put(n.to_be_bytes(), [7]).expect("writes"));
+        table.finish().expect("writes");
+        let db = DB::open(&options, dir.path().join("store")).expect("opens");
+        // To the last level, where most of a large store lies.
+        db.ingest_external_file(vec![path]).expect("takes it");
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counted = PerfContext::default();
+        for n in (0..ROWS).step_by(19_997) {
+            counted.reset();
+            assert_eq!(db.get(n.to_be_bytes()).expect("reads"), Some(vec![7]));
+            let read = counted.metric(PerfMetric::BlockReadByte);
+            assert!((1..4 * BLOCK_BYTES as u64).contains(&read), "{read} bytes were read for one row");
+        }
+    }
+
+    #[test]
+    fn i7_the_list_of_tables_does_not_grow_with_time() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let db = DB::open(&options(1 << 20), dir.path()).expect("opens");
+        // It has each table's first and last key.
+        for _ in 0..2 * MANIFEST_BYTES / (64 << 10) {
+            db.put(vec![1; 32 << 10], []).expect("writes");
+            db.flush().expect("flushes");
+        }
+        drop(db);
+        let name = std::fs::read_to_string(dir.path().join("CURRENT")).expect("names it");
+        let bytes = dir.path().join(name.trim()).metadata().expect("is there").len();
+        assert!(bytes < 2 * MANIFEST_BYTES as u64, "{bytes}");
+    }
 }

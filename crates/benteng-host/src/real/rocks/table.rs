@@ -50,6 +50,10 @@ fn damaged(why: &str, at: u64) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{why} at byte {at}"))
 }
 
+fn unreadable(list: &Range<u64>) -> io::Error {
+    damaged("a list of blocks does not decode", list.start)
+}
+
 fn length(bytes: &Range<u64>) -> usize {
     usize::try_from(bytes.end.saturating_sub(bytes.start)).unwrap_or(usize::MAX)
 }
@@ -73,18 +77,31 @@ impl Table<'_> {
             return Err(damaged("the footer fails its checksum", end));
         }
         let names = end.saturating_sub(u64::from(names_len) + TRAILER)..end;
-        let unreadable = |list: &Range<u64>| damaged("a list of blocks does not decode", list.start);
         let mut blocks = vec![names.clone()];
         let named = self.block(&names)?;
         for (name, block) in entries(&named, Values::Counted).ok_or_else(|| unreadable(&names))? {
             if name == b"rocksdb.index" {
-                let index = self.block(&block)?;
-                let rows = entries(&index, Values::Bare).ok_or_else(|| unreadable(&block))?;
-                blocks.extend(rows.into_iter().map(|(_, block)| block));
+                let listed = self.listed_in(&block)?;
+                // Rows begin the file: an index that lists other blocks is in partitions, as all are since decision 0038.
+                if listed.first().is_some_and(|first| first.start > 0) {
+                    for partition in &listed {
+                        blocks.extend(self.listed_in(partition)?);
+                    }
+                }
+                blocks.extend(listed);
+            } else if name.starts_with(b"partitionedfilter.") {
+                blocks.extend(self.listed_in(&block)?);
             }
             blocks.push(block);
         }
         Ok(blocks)
+    }
+
+    /// The blocks that an index names.
+    fn listed_in(&self, index: &Range<u64>) -> io::Result<Vec<Range<u64>>> {
+        let block = self.block(index)?;
+        let named = entries(&block, Values::Bare).ok_or_else(|| unreadable(index))?;
+        Ok(named.into_iter().map(|(_, block)| block).collect())
     }
 
     /// All of `bytes`; a length is not believed beyond the file's.
@@ -175,6 +192,10 @@ mod tests {
         store.write(Batch { ops }).await.expect("writes");
         store.flush().await.expect("flushes");
         drop(store);
+        only_table(dir)
+    }
+
+    fn only_table(dir: &Path) -> File {
         let mut files = std::fs::read_dir(dir).expect("lists").map(|entry| entry.expect("lists").path());
         let path = files.find(|path| path.extension().is_some_and(|e| e == "sst")).expect("there is a table");
         File::options().read(true).write(true).open(path).expect("opens")
@@ -197,6 +218,9 @@ mod tests {
             // Several stretches, and blocks that are longer than one.
             (rows(3000, 1000), 400_009),
             (rows(2, 3 << 20), 2_000_003),
+            // Several partitions of the filter, and of the index.
+            (rows(30_000, 0), 50_021),
+            ((0..2000).map(|n| Op::Put(format!("{n:01000}").into(), vec![7; 500].into())).collect(), 100_003),
         ];
         let direct = Direct::default();
         for (ops, step) in shapes {
@@ -217,6 +241,20 @@ mod tests {
                 assert_eq!(check(&file, &direct).map_err(|e| e.kind()), Err(io::ErrorKind::InvalidData));
             }
         }
+    }
+
+    #[test]
+    fn a_table_of_an_earlier_release_passes_with_index_and_filter_in_one_piece() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let (mut options, mut form) = (rocksdb::Options::default(), rocksdb::BlockBasedOptions::default());
+        form.set_bloom_filter(16.0, false);
+        options.set_block_based_table_factory(&form);
+        options.set_compression_type(rocksdb::DBCompressionType::None);
+        options.create_if_missing(true);
+        let db = rocksdb::DB::open(&options, dir.path()).expect("opens");
+        (0..=u8::MAX).for_each(|n| db.put([n], [n; 500]).expect("writes"));
+        db.flush().expect("flushes");
+        check(&only_table(dir.path()), &Direct::default()).expect("it is sound");
     }
 
     proptest! {

@@ -253,9 +253,11 @@ async fn i4_verification_reads_the_files_again_and_finds_what_a_cache_hides() {
     let path = dir.path().join("store");
     let store = RocksKv::open(&path, &small()).expect("opens");
     for n in 0..60 {
-        store.write(put(&format!("{n:02}"), vec![n; 1000])).await.expect("writes");
+        store.write(put(&format!("{n:02}"), vec![n; 3000])).await.expect("writes");
+        if n % 10 == 9 {
+            store.flush().await.expect("flushes");
+        }
     }
-    store.flush().await.expect("flushes");
     let before = names(&path);
     let (mut after, mut bytes, mut steps) = (None, 0, 0);
     loop {
@@ -267,11 +269,11 @@ async fn i4_verification_reads_the_files_again_and_finds_what_a_cache_hides() {
             break;
         }
     }
-    assert_eq!((bytes, steps), (60 * 1002, 7), "each key once, in steps of ten");
+    assert_eq!((bytes, steps), (store.file_bytes(), 7), "each table once, one a step");
     assert_eq!(names(&path), before, "reading leaves nothing behind");
-    assert_eq!(store.get(b"25").expect("reads").map(|v| v.len()), Some(1000), "in the cache from now on");
+    assert_eq!(store.get(b"25").expect("reads").map(|v| v.len()), Some(3000), "in the cache from now on");
     assert!(flip_tables(&path) > 0);
-    assert_eq!(store.get(b"25").expect("from the cache").map(|v| v.len()), Some(1000));
+    assert_eq!(store.get(b"25").expect("from the cache").map(|v| v.len()), Some(3000));
     let e = store.verify(None, u64::MAX).await.expect_err("it is damaged");
     assert_eq!(e.source.kind(), io::ErrorKind::InvalidData, "{e}");
 }

@@ -3,6 +3,8 @@
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
+use bytes::Bytes;
+
 use super::*;
 use crate::real::rocks::{RocksKv, RocksOptions};
 use crate::{Batch, Kv, Op};
@@ -38,11 +40,19 @@ fn flip(path: &Path, bit: u64) {
 /// Flips every `step`-th bit of the files so named, one at a time.
 fn assert_all_found(dir: &Path, named: &str, step: usize) {
     let (mut missed, mut flipped) = (Vec::new(), 0);
+    let (store, direct) = (RocksKv::open(dir, &RocksOptions::default()).expect("opens"), Direct::default());
+    // A pass, without the pauses between tries.
+    let once = || {
+        read_list(dir)?;
+        listed(&store.db)?
+            .into_iter()
+            .try_for_each(|(number, len)| read_table(&store.db, number, len, &direct).map(drop))
+    };
     for path in files(dir, named) {
         for bit in (0..8 * fs::metadata(&path).expect("is there").len()).step_by(step) {
             flip(&path, bit);
             flipped += 1;
-            match once(dir, None, u64::MAX) {
+            match once() {
                 Err(e) if e.kind() == io::ErrorKind::InvalidData => {}
                 other => missed.push((bit / 8, other.err().map(|e| e.to_string()))),
             }
@@ -50,7 +60,7 @@ fn assert_all_found(dir: &Path, named: &str, step: usize) {
         }
     }
     assert!(missed.is_empty(), "{} of {flipped} bits in {named} are not damage: {missed:?}", missed.len());
-    once(dir, None, u64::MAX).expect("sound again");
+    once().expect("sound again");
 }
 
 /// The scrub plans its pace by it.
@@ -105,6 +115,59 @@ async fn a_list_that_a_crash_has_cut_off_is_no_damage() {
     assert!(whole > 80_000);
     for len in [whole + 4096, whole].into_iter().chain((32_760..32_790).rev()).chain((0..600).rev()) {
         list.set_len(len).expect("cuts");
-        manifest::check(dir.path()).unwrap_or_else(|e| panic!("{len} bytes: {e}"));
+        manifest::check(dir.path(), End::MayBeTorn).unwrap_or_else(|e| panic!("{len} bytes: {e}"));
     }
+}
+
+#[tokio::test]
+async fn i4_the_list_of_an_open_store_is_damaged_if_it_is_blank_garbled_or_cut() {
+    let dir = store(9).await;
+    let _store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let list = dir.path().join(fs::read_to_string(dir.path().join(CURRENT)).expect("names it").trim());
+    let whole = fs::read(&list).expect("reads");
+    for damaged in [&[0; 512][..], &[0xff; 512], &[], &whole[..3], &whole[..whole.len() - 1]] {
+        fs::write(&list, damaged).expect("writes");
+        assert_eq!(read_list(dir.path()).map_err(|e| e.kind()), Err(io::ErrorKind::InvalidData));
+    }
+}
+
+/// Found by reading: five merges at bad moments made a sound store a damaged one.
+#[tokio::test]
+async fn i4_a_table_that_is_gone_is_damage_unless_it_was_merged() {
+    let dir = store(9).await;
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let before = listed(&store.db).expect("lists");
+    store.db.compact_range::<&[u8], &[u8]>(None, None);
+    for table in files(dir.path(), ".sst") {
+        // RocksDB may have been faster.
+        let _ = fs::remove_file(table);
+    }
+    assert_eq!(read_tables(&store.db, &before, 0..u64::MAX, u64::MAX).expect("they were merged").bytes, 0);
+    let lost = store.verify(None, u64::MAX).await.expect_err("what they became is gone");
+    assert_eq!(lost.source.kind(), io::ErrorKind::InvalidData);
+}
+
+#[tokio::test]
+async fn i4_a_pass_ends_though_tables_come_as_fast_as_it_reads() {
+    let dir = store(9).await;
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let (whole, mut read, mut after) = (store.file_bytes(), 0, None);
+    for n in 0..3 {
+        let done = store.verify(after, 1).await.expect("it is sound");
+        (read, after) = (read + done.bytes, done.next);
+        let ops = vec![Op::Put(format!("z{n}").into(), Bytes::new())];
+        store.write(Batch { ops }).await.expect("writes");
+        store.flush().await.expect("flushes");
+    }
+    assert_eq!((read, after), (whole, None));
+}
+
+#[tokio::test]
+async fn i4_a_sound_table_in_the_place_of_another_is_damage() {
+    let dir = store(2000).await;
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let tables = files(dir.path(), ".sst");
+    fs::copy(&tables[0], &tables[1]).expect("copies");
+    let found = store.verify(None, u64::MAX).await.expect_err("it has another length");
+    assert_eq!(found.source.kind(), io::ErrorKind::InvalidData);
 }
