@@ -8,7 +8,7 @@ from .cluster import Cluster
 from .load import Load
 from .process import memory
 
-# Entries that must come before a node that is down needs a snapshot.
+# More entries than a log keeps unless somebody is waited for.
 LOG_KEPT = 32_000
 HEAL_MAX = 900.0
 MEMORY_MAX = 512 << 20

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Clock, sleep};
+use benteng_host::{Clock, Mono, sleep};
 use benteng_meta::codec;
 use benteng_meta::ids::{GroupId, NodeId};
 use benteng_rpc::{Lane, Request, Rpc};
@@ -24,6 +24,8 @@ use crate::wire::{WirePage, WirePull, WireSnapshotMeta};
 const PAGE_DEADLINE: Duration = Duration::from_secs(30);
 /// How long for a node to say what it has.
 const OFFER_DEADLINE: Duration = Duration::from_secs(2);
+/// How often sessions that wait for their turn are pulled from.
+const RENEW_EVERY: Duration = Duration::from_secs(60);
 /// Behind every row: a pull from here opens a session, and reads nothing.
 const END: Bytes = Bytes::from_static(&[u8::MAX]);
 
@@ -45,33 +47,47 @@ impl Offer {
     }
 }
 
+/// Why a holder gave no page.
+struct Failed {
+    why: String,
+    /// The way has failed, not the holder.
+    cut_off: bool,
+}
+
 /// Pulls snapshots of one group. Errors say which node failed, and how.
 pub(crate) struct Fetcher<'a> {
     rpc: &'a Rpc,
+    clock: &'a dyn Clock,
     group: GroupId,
     epoch: u64,
     /// This node's own state, if it may give rows too.
     pub(crate) own: Option<(&'a Sessions, &'a State)>,
-    /// With a clock it waits for a holder that it has lost the way to, for [`PATIENCE`].
-    pub(crate) patient: Option<&'a dyn Clock>,
+    /// The sessions that [`Fetcher::offers`] has opened last, and when their holders were told that they are still wanted.
+    opened: Vec<(NodeId, u64)>,
+    renewed: Mono,
     /// Pages that were written so far.
     pub(crate) pages: u32,
 }
 
 impl<'a> Fetcher<'a> {
-    pub(crate) fn new(rpc: &'a Rpc, group: GroupId, epoch: u64) -> Fetcher<'a> {
-        Fetcher { rpc, group, epoch, own: None, patient: None, pages: 0 }
+    pub(crate) fn new(rpc: &'a Rpc, clock: &'a dyn Clock, group: GroupId, epoch: u64) -> Fetcher<'a> {
+        Fetcher { rpc, clock, group, epoch, own: None, opened: Vec::new(), renewed: clock.now(), pages: 0 }
     }
 
     /// What `nodes` have, all asked at once, if it reaches the log index `purged`. That of the most holders comes first,
     /// then the newest; what this node alone holds, last. `said` gets why the others give nothing.
-    pub(crate) async fn offers(&self, nodes: &[NodeId], purged: u64, said: &mut Vec<String>) -> Vec<Offer> {
+    pub(crate) async fn offers(
+        &mut self,
+        nodes: &[NodeId],
+        purged: u64,
+        said: &mut Vec<String>,
+    ) -> Vec<Offer> {
         let open = WirePull { session: None, after: Some(END) };
         let answers = join_all(nodes.iter().map(|node| self.pull(*node, &open, OFFER_DEADLINE))).await;
         let mut offers: Vec<Offer> = Vec::new();
         for (node, answer) in nodes.iter().copied().zip(answers) {
             match answer {
-                Err(why) => said.push(format!("node {node}: {why}")),
+                Err(Failed { why, .. }) => said.push(format!("node {node}: {why}")),
                 Ok(page) if page.meta.last.is_none_or(|last| last.index < purged) => {
                     said.push(format!("node {node} has no state that reaches log index {purged}"));
                 }
@@ -84,7 +100,21 @@ impl<'a> Fetcher<'a> {
         offers.sort_by_key(|one| {
             (one.is_only_at(self.rpc.me()), Reverse((one.holders.len(), one.log_index())))
         });
+        self.opened = offers.iter().flat_map(|offer| offer.holders.clone()).collect();
         offers
+    }
+
+    /// Keeps the sessions open whose turn may come: a large state takes longer than an idle one lasts.
+    async fn renew(&mut self) {
+        if self.clock.now().since(self.renewed) < RENEW_EVERY || planted(Bug::SessionsLapse) {
+            return;
+        }
+        self.renewed = self.clock.now();
+        let nothing =
+            |(node, session): &(NodeId, u64)| (*node, WirePull { session: Some(*session), after: Some(END) });
+        let pulls: Vec<_> = self.opened.iter().map(nothing).collect();
+        // Who does not answer fails in its turn.
+        join_all(pulls.iter().map(|(node, pull)| self.pull(*node, pull, OFFER_DEADLINE))).await;
     }
 
     /// Pulls all of `offer` under a fresh installation, and returns that; nothing is switched yet.
@@ -95,6 +125,7 @@ impl<'a> Fetcher<'a> {
         let mut pulled = Pulled { covered: Some(offer.meta.clone()), after: None };
         let mut holders = offer.holders.clone();
         loop {
+            self.renew().await;
             let page = self.next_page(&mut holders, pulled.after.as_ref()).await?;
             pulled.take(&page)?;
             into.install_rows(fresh, page.rows).await.map_err(|e| e.to_string())?;
@@ -115,42 +146,46 @@ impl<'a> Fetcher<'a> {
     }
 
     /// The rows behind `after`, of the first holder that gives any. Who does not goes to the end of the line.
+    /// If none does and the way to one is lost, that is waited for, for [`PATIENCE`].
     async fn next_page(
         &self,
         holders: &mut [(NodeId, u64)],
         after: Option<&Bytes>,
     ) -> Result<WirePage, String> {
-        let mut said = Vec::new();
-        while said.len() < holders.len() {
-            let (node, session) = holders[0];
-            let pull = WirePull { session: Some(session), after: after.cloned() };
-            match self.pull(node, &pull, PAGE_DEADLINE).await {
-                Ok(page) => return Ok(page),
-                Err(why) => said.push(format!("node {node}: {why}")),
+        let until = self.clock.now() + PATIENCE;
+        loop {
+            let (mut said, mut may_return) = (Vec::new(), false);
+            while said.len() < holders.len() {
+                let (node, session) = holders[0];
+                let pull = WirePull { session: Some(session), after: after.cloned() };
+                match self.pull(node, &pull, PAGE_DEADLINE).await {
+                    Ok(page) => return Ok(page),
+                    Err(Failed { why, cut_off }) => {
+                        said.push(format!("node {node}: {why}"));
+                        may_return |= cut_off;
+                    }
+                }
+                holders.rotate_left(1);
             }
-            holders.rotate_left(1);
+            if !may_return || self.clock.now() >= until {
+                return Err(said.join("; "));
+            }
+            sleep(self.clock, AGAIN).await;
         }
-        Err(said.join("; "))
     }
 
-    async fn pull(&self, from: NodeId, pull: &WirePull, within: Duration) -> Result<WirePage, String> {
+    async fn pull(&self, from: NodeId, pull: &WirePull, within: Duration) -> Result<WirePage, Failed> {
+        let failed = |why| Failed { why, cut_off: false };
         if let Some((sessions, state)) = self.own.filter(|_| from == self.rpc.me()) {
-            let page = sessions.pull(state, pull).map_err(|e| e.to_string())?;
-            return page.ok_or_else(|| "the snapshot session is gone".to_owned());
+            let page = sessions.pull(state, pull).map_err(|e| failed(e.to_string()))?;
+            return page.ok_or_else(|| failed("the snapshot session is gone".to_owned()));
         }
         let (method, parts) = (methods::PULL_SNAPSHOT, vec![codec::encode(pull)]);
         let request = Request { method, group: self.group, epoch: self.epoch, parts };
-        let patience = self.patient.map(|clock| (clock, clock.now() + PATIENCE));
-        let reply = loop {
-            match (self.rpc.call(from, Lane::Chunks, request.clone(), within).await, patience) {
-                (Err(e), Some((clock, until))) if is_cut_off(&e) && clock.now() < until => {
-                    sleep(clock, AGAIN).await;
-                }
-                (reply, _) => break reply.map_err(|e| e.to_string())?,
-            }
-        };
+        let reply = self.rpc.call(from, Lane::Chunks, request, within).await;
+        let reply = reply.map_err(|e| Failed { why: e.to_string(), cut_off: is_cut_off(&e) })?;
         let body = reply.parts.first().map(|part| &part[..]).unwrap_or_default();
-        codec::decode(body).map_err(|e| e.to_string())
+        codec::decode(body).map_err(|e| failed(e.to_string()))
     }
 }
 

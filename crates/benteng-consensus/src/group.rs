@@ -106,7 +106,7 @@ impl GroupOptions {
 
     /// For snapshots before Raft starts.
     pub(crate) fn fetcher(&self) -> Fetcher<'_> {
-        Fetcher::new(&self.rpc, self.group, self.epoch)
+        Fetcher::new(&self.rpc, &*self.host.clock, self.group, self.epoch)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Snapshots that a leader offers: pulled and handed to Raft, one at a time (S5).
 //!
-//! A transfer may take an hour, and one late heartbeat costs the connection on which it was offered. So it belongs to no
+//! A transfer may take an hour, and one lost heartbeat costs the connection on which it was offered. So it belongs to no
 //! call: the leader offers the same again, and hears how it has ended (decision 0033).
 
 use std::sync::Weak;
@@ -78,8 +78,7 @@ async fn install(inner: &Inner, from: NodeId, offer: &WireInstall) -> Installed 
     let meta =
         SnapshotMeta::try_from(offer.meta.clone()).map_err(|why| Refusal::new(code::MALFORMED, why))?;
     let held = Offer { meta: offer.meta.clone(), holders: vec![(from, offer.session)] };
-    let mut fetcher = Fetcher::new(&inner.rpc, inner.group, inner.epoch);
-    fetcher.patient = Some(&*inner.host.clock);
+    let mut fetcher = Fetcher::new(&inner.rpc, &*inner.host.clock, inner.group, inner.epoch);
     tracing::info!(node = from.0, log_index = held.log_index(), "a snapshot is pulled");
     let fresh = fetcher.fetch(&held, &inner.state).await.map_err(|why| {
         tracing::warn!(why, pages = fetcher.pages, "a snapshot broke off; the leader offers another");

@@ -43,7 +43,7 @@ pub(crate) async fn run(inner: Weak<Inner>, options: GroupOptions) {
         let members = group.raft.metrics().borrow_watched().membership_config.clone();
         let others = members.nodes().map(|(node, _)| *node).filter(|node| *node != group.me);
         let nodes: Vec<NodeId> = others.chain([group.me]).collect();
-        let mut fetcher = Fetcher::new(&group.rpc, group.group, group.epoch);
+        let mut fetcher = Fetcher::new(&group.rpc, &*host.clock, group.group, group.epoch);
         fetcher.own = Some((&group.sessions, &group.state));
         group.state.damage().set_mending(true);
         let last_words = match mender.attempt(fetcher, &nodes, &group.log).await {
@@ -131,7 +131,7 @@ impl<'a> Mender<'a> {
         }
         let mut said = Vec::new();
         for offer in fetcher.offers(nodes, log.purged(), &mut said).await {
-            if offer.is_only_at(self.options.me) && std::mem::replace(&mut self.tried_alone, true) {
+            if offer.is_only_at(self.options.me) && self.tried_alone {
                 continue;
             }
             match self.replace(&mut fetcher, &offer, log).await {
@@ -147,9 +147,16 @@ impl<'a> Mender<'a> {
     }
 
     /// Fills a successor of the ordered store from `offer`, and gives the store up for it.
-    async fn replace(&self, fetcher: &mut Fetcher<'_>, offer: &Offer, log: &LogStore) -> Result<(), String> {
+    async fn replace(
+        &mut self,
+        fetcher: &mut Fetcher<'_>,
+        offer: &Offer,
+        log: &LogStore,
+    ) -> Result<(), String> {
         let GroupOptions { host, kv, root, store, group, .. } = self.options;
         let successor = kv.successor().await.map_err(|e| e.to_string())?;
+        // Not before: room for a successor can be made.
+        self.tried_alone |= offer.is_only_at(self.options.me);
         let opened = State::open(host, successor, root, *store, *group, Damage::default()).await;
         fetcher.fill(offer, &opened.map_err(|e| e.to_string())?).await?;
         if offer.log_index() < Some(log.purged()) {

@@ -2,10 +2,8 @@
 //! (S4), and the leader's clock (C4).
 
 use std::sync::Weak;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use benteng_host::planted::{Bug, planted};
 use benteng_host::{Wall, sleep};
 use benteng_meta::codec;
 use benteng_rpc::{Lane, Request};
@@ -14,6 +12,7 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::agreed;
 use crate::group::Inner;
+use crate::held::Held;
 use crate::methods;
 use crate::wire::{WireAgreed, WireClock};
 
@@ -29,10 +28,6 @@ const FLUSH_TURNS: u32 = 5;
 const SEGMENTS_MAX: usize = 16;
 /// What such a purge leaves, for followers that are behind.
 const SEGMENTS_KEPT: usize = 8;
-/// For a member that catches up the leader keeps up to so many times its usual entries (a million, 80 MB of index), in
-/// up to so many segments (8 GiB).
-const HELD_TIMES: u64 = 50;
-const HELD_SEGMENTS: usize = 128;
 /// The leader reads the members' clocks as often as it sends heartbeats.
 const CLOCK_TURN: Duration = Duration::from_millis(250);
 /// A clock that stays wrong is said again after this.
@@ -46,6 +41,7 @@ const CLOCK_DEADLINE: Duration = Duration::from_millis(250);
 /// or is damaged somewhere.
 pub(crate) async fn run(inner: Weak<Inner>) {
     let (mut flushed, mut turns, mut asked) = (None, 0, 0);
+    let mut held = Held::default();
     loop {
         let Some(group) = inner.upgrade() else { return };
         let turn = sleep(&*group.host.clock, TURN);
@@ -60,7 +56,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
                 Err(e) => tracing::warn!(error = %e, "the state was not flushed; it is tried again"),
             }
         }
-        match purge(&group, &mut asked).await {
+        match purge(&group, &mut asked, &mut held).await {
             // The snapshot flushed the state.
             Ok(Some(snapshot)) => (flushed, turns) = (Some(snapshot), 0),
             Ok(None) => {}
@@ -95,11 +91,11 @@ fn report(group: &Inner) {
 /// Purges what may go. `asked`: up to where Raft was asked to purge already; it does so by itself once
 /// nobody is being sent those entries, and need not be asked each second, by a snapshot each time.
 /// The last entry of the snapshot made for it, if one was.
-async fn purge(group: &Inner, asked: &mut u64) -> Result<Option<u64>, String> {
+async fn purge(group: &Inner, asked: &mut u64, held: &mut Held) -> Result<Option<u64>, String> {
     let metrics = group.raft.metrics().borrow_watched().clone();
     let applied = metrics.last_applied.map_or(0, |id| id.index);
     let purged = metrics.purged.map_or(0, |id| id.index).max(*asked);
-    let held = held(group, &metrics, purged);
+    let held = held.behind(group, &metrics, purged);
     let by_length = |last: u64| last.saturating_sub(group.log_keep).min(held);
     let too_long = by_length(applied).saturating_sub(purged) > group.log_keep / 2;
     let crowded = group.log.segments() > SEGMENTS_MAX;
@@ -122,31 +118,6 @@ async fn purge(group: &Inner, asked: &mut u64) -> Result<Option<u64>, String> {
     *asked = upto;
     tracing::info!(log_index = upto, "raft log purged");
     Ok(Some(snapshot))
-}
-
-/// The log index behind which members that answer still need all entries, from what they have or are being sent. Else
-/// one whose snapshot takes longer than the log lasts would need the next, and never catch up (decision 0033).
-fn held(group: &Inner, metrics: &openraft::RaftMetrics<crate::types::Types>, purged: u64) -> u64 {
-    let mut held = u64::MAX;
-    if group.full.load(Ordering::Relaxed) || planted(Bug::PurgedBehindTransfer) {
-        return held;
-    }
-    let last = metrics.last_log_index.unwrap_or(0);
-    let oldest =
-        last.saturating_sub(HELD_TIMES * group.log_keep).max(group.log.last_before_newest(HELD_SEGMENTS));
-    for (member, matched) in metrics.replication.iter().flatten() {
-        let answers = group.rpc.up(*member) || group.sessions.is_pulled_by(*member);
-        let has = matched.map(|id| id.index).max(group.sessions.offered_to(*member));
-        match has.filter(|has| answers && *has >= purged) {
-            Some(has) if has >= oldest => held = held.min(has),
-            Some(_) => tracing::warn!(
-                node = member.0,
-                "a member does not catch up, and the log is kept for it no longer; look at its disk and link, or write less"
-            ),
-            None => {}
-        }
-    }
-    held
 }
 
 /// The last entry of the damaged part of the log; 0: nothing is damaged.

@@ -105,6 +105,10 @@ bugs! {
     SlowIsDown = "I1",
     /// Heartbeats wait for a disk that hangs until no other call finds a place.
     HeartbeatsPileUp = "I7",
+    /// The log is purged behind a member that is down for a moment, however large the state is.
+    RebootCostsAState = "S4",
+    /// While one holder of a snapshot is pulled from, the sessions of the others end.
+    SessionsLapse = "S6",
     /// A transfer of a snapshot ends with the connection on which it was offered.
     TransferBeginsAnew = "S5",
     /// A received snapshot is written over the rows in use.

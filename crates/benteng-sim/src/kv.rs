@@ -48,6 +48,8 @@ struct State {
     failing: [Option<(u64, Errno)>; 2],
     /// Calls of this boot that failed for nothing that the software did.
     failures: u64,
+    /// What it says of its size.
+    file_bytes: u64,
     write_latency: Option<RangeInclusive<Duration>>,
     flush_latency: Option<RangeInclusive<Duration>>,
 }
@@ -255,6 +257,11 @@ impl SimKv {
     pub fn is_rotten(&self) -> bool {
         let state = self.shared.lock();
         !state.rotten.is_empty() && state.map.iter().any(|(key, versions)| state.is_rotten(key, versions))
+    }
+
+    /// Lets it stand for a store whose files have so many bytes.
+    pub fn set_file_bytes(&self, bytes: u64) {
+        self.shared.lock().file_bytes = bytes;
     }
 
     /// How long writes and flushes take, drawn evenly from these ranges.

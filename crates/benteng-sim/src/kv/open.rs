@@ -208,6 +208,10 @@ impl Kv for OpenKv {
         })
     }
 
+    fn file_bytes(&self) -> u64 {
+        self.shared.lock().file_bytes
+    }
+
     fn successor(&self) -> Fut<Result<Arc<dyn Kv>>> {
         let (shared, generation) = (self.shared.clone(), self.generation);
         Box::pin(async move {

@@ -27,6 +27,8 @@ pub(super) const ALL: &[Scenario] = &[
         no_write_waits_for_who_is_down,
     )
     .with(short_log),
+    Scenario::new("s4_a_reboot_costs_no_snapshot", &[Bug::RebootCostsAState], a_reboot_costs_no_snapshot)
+        .with(short_log),
     Scenario::new("i7_a_disk_that_hangs_holds_no_log", &[], a_disk_that_hangs_holds_no_log).with(short_log),
 ];
 
@@ -137,4 +139,29 @@ fn a_disk_that_hangs_holds_no_log(stage: &mut Stage) -> Played {
     disk.set_latency(Duration::ZERO..=Duration::ZERO, Plan::calm().disk_sync);
     stage.boot(one)?;
     stage.converges()
+}
+
+/// Of a follower, and of the leader, at a site whose state would take long to send. Who stays away holds no log for ever.
+fn a_reboot_costs_no_snapshot(stage: &mut Stage) -> Played {
+    for node in stage.site.members() {
+        stage.machine(node)?.kv.set_file_bytes(1 << 30);
+    }
+    let (leader, one, other) = stage.followers()?;
+    for (rebooted, first) in [(one, 0), (leader, 100)] {
+        let before = stage.count("snapshot_switched");
+        stage.kill(rebooted);
+        stage.ms(4000)?;
+        stage.put_many(other, first..first + 100, 100)?;
+        stage.ms(5000)?;
+        stage.boot(rebooted)?;
+        stage.converges()?;
+        if stage.count("snapshot_switched") > before {
+            broken!("S4: node {rebooted} was sent the whole state for a hundred entries");
+        }
+    }
+    let (leader, one, _) = stage.followers()?;
+    stage.kill(one);
+    let last = stage.node(leader)?.group().status().last_log;
+    stage.put_many(leader, 200..800, 100)?;
+    purges_beyond(stage, leader, last)
 }

@@ -1,5 +1,7 @@
 //! States that rot, on several nodes at once: none is given up before a whole one stands beside it (S6, decision 0029).
 
+use std::time::Duration;
+
 use benteng_host::planted::Bug;
 
 use super::Scenario;
@@ -13,6 +15,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("s6_rot_on_the_last_survivor", &[Bug::GivenUpFirst], the_last_survivor).with(|| of(3)),
     Scenario::new("s6_rows_of_two_moments_make_no_state", &[Bug::SnapshotsMixed], two_moments).with(|| of(3)),
     Scenario::new("s6_power_fails_while_a_state_is_mended", &[], power_fails).with(|| of(3)),
+    Scenario::new("s6_the_second_holder_is_needed_late", &[Bug::SessionsLapse], needed_late).with(|| of(2)),
     Scenario::new("s5_a_lost_state_comes_from_damaged_ones", &[], lost).with(|| of(3)),
 ];
 
@@ -86,6 +89,29 @@ fn all_rot(stage: &mut Stage) -> Played {
     fill(stage)?;
     stage.site.members().into_iter().try_for_each(|node| rot(stage, node, node))?;
     meet(stage, 1, 1)?;
+    heals(stage)
+}
+
+/// The damage of the first holder lies more than ten minutes into the transfer, as in a state of 30 GB.
+fn needed_late(stage: &mut Stage) -> Played {
+    // Long names: four pages of rows stand before the damage.
+    let long =
+        |n| Ask::Put { key: format!("{n:01000}"), value: n, len: 100, create: false, tag: None, pause: 0 };
+    stage.ask_many(1, (1000..2600).map(long).collect())?;
+    fill(stage)?;
+    [(1, 2), (2, 1)].into_iter().try_for_each(|(node, n)| rot(stage, node, n))?;
+    let (machine, write, calm) = (stage.machine(2)?, Duration::from_secs(130), Plan::calm());
+    machine.kv.set_latency(write..=write, calm.kv_flush.clone());
+    meet(stage, 2, 1)?;
+    stage.ms(1500)?;
+    for _ in 0..30 {
+        machine.clock.leap(write);
+        stage.ms(500)?;
+    }
+    if machine.ending().is_none() {
+        broken!("S6: two states that are damaged in different rows gave no whole one");
+    }
+    machine.kv.set_latency(calm.kv_write, calm.kv_flush);
     heals(stage)
 }
 
