@@ -247,6 +247,10 @@ fn once(
 fn mend(stage: &mut Stage, machine: &SimHost, node: u64, round: u64) -> Played {
     // A state that cannot be written is seen within half a second, as in the real process.
     stage.pass(Duration::from_millis(600))?;
+    // One that could not be read is replaced first; that begins up to a second later.
+    if stage.node(node).is_ok_and(|node| node.group().state_bears_damage()) {
+        stage.until("S6: the state is mended", 10, |_| machine.ending().is_some())?;
+    }
     match machine.ending() {
         None => return Ok(()),
         Some(Ending::Stopped(why)) if why.contains("J6") => {}
