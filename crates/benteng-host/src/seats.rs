@@ -1,9 +1,9 @@
 //! A bounded number of connections to a door (I7). When all seats are taken, whoever has been idle the
 //! longest gives his up: connections that nobody uses lock nobody out.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use http_body::{Body, Frame, SizeHint};
@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 pub struct Seats {
     max: usize,
     state: Mutex<State>,
-    /// A seat was given up, or one that was in use fell idle.
+    /// A seat was given up, one that was in use fell idle, or who was asked to leave began a request.
     changed: Notify,
 }
 
@@ -24,6 +24,8 @@ struct State {
     turn: u64,
     /// Who is idle, by turn.
     idle: BTreeMap<u64, Arc<Notify>>,
+    /// Who was asked to leave and is idle still, by turn.
+    leaving: BTreeSet<u64>,
 }
 
 /// One connection's seat; given up when dropped. Idle until [`Seat::busy`] is called.
@@ -67,12 +69,13 @@ impl Seats {
     }
 
     /// Takes a seat; if there is none, the longest idle connection is asked to leave and waited for. While
-    /// requests are under way on all of them, it waits for one to end.
+    /// requests are under way on all of them, it waits for one to end. If one begins on the connection that
+    /// was asked, the next is asked too.
     ///
     /// Cancellation: nothing is taken; who was asked to leave leaves.
     pub async fn take(self: &Arc<Seats>) -> Arc<Seat> {
-        // Whom this call has asked, for as long as he is there: one seat is enough.
-        let mut asked: Option<Weak<Notify>> = None;
+        // Whom this call has asked, for as long as he is about to leave: one seat is enough.
+        let mut asked: Option<u64> = None;
         loop {
             // Before the look: a seat that is given up in between is not missed.
             let changed = self.changed.notified();
@@ -85,11 +88,12 @@ impl Seats {
                     let use_ = Mutex::new(Use { requests: 0, idle_since: Some(idle_since) });
                     return Arc::new(Seat { seats: self.clone(), leave, use_ });
                 }
-                if asked.as_ref().is_none_or(|who| who.strong_count() == 0)
-                    && let Some((_, leave)) = state.idle.pop_first()
+                if asked.is_none_or(|turn| !state.leaving.contains(&turn))
+                    && let Some((turn, leave)) = state.idle.pop_first()
                 {
                     leave.notify_one();
-                    asked = Some(Arc::downgrade(&leave));
+                    state.leaving.insert(turn);
+                    asked = Some(turn);
                 }
             }
             changed.await;
@@ -114,7 +118,13 @@ impl Seat {
         let mut own = self.use_();
         own.requests += 1;
         if let Some(turn) = own.idle_since.take() {
-            self.seats.state().idle.remove(&turn);
+            let mut state = self.seats.state();
+            state.idle.remove(&turn);
+            if state.leaving.remove(&turn) {
+                drop(state);
+                // The request may take hours, and the door accepts nobody while it waits for this seat.
+                self.seats.changed.notify_waiters();
+            }
         }
         drop(own);
         Busy { seat: self.clone() }
@@ -181,6 +191,7 @@ impl Drop for Seat {
         state.taken = state.taken.saturating_sub(1);
         if let Some(turn) = idle_since {
             state.idle.remove(&turn);
+            state.leaving.remove(&turn);
         }
         drop(state);
         self.seats.changed.notify_one();
@@ -214,6 +225,20 @@ mod tests {
         assert_eq!(seats.taken(), 2);
         drop((first, third));
         assert_eq!((seats.taken(), seats.state().idle.len()), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn i7_the_next_is_asked_if_the_first_has_begun_a_request() {
+        let seats = Seats::new(2);
+        let (first, second) = (seats.take().await, seats.take().await);
+        let mut third = Box::pin(seats.take());
+        assert!(ready(third.as_mut()).is_none());
+        let _long = first.busy();
+        assert!(ready(third.as_mut()).is_none());
+        assert!(ready(second.asked_to_leave()).is_some());
+        drop(second);
+        assert!(ready(third.as_mut()).is_some());
+        assert!(seats.state().leaving.is_empty());
     }
 
     #[tokio::test]

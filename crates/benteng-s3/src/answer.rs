@@ -11,6 +11,7 @@ use http_body::{Body, Frame, SizeHint};
 
 use crate::body::Intake;
 use crate::call::Note;
+use crate::late::{Late, Piece};
 
 /// The body of an answer.
 pub(crate) struct Answer {
@@ -24,6 +25,8 @@ enum Source {
     Whole(Bytes),
     /// An object: so many bytes are left.
     Stream(BodyOut, u64),
+    /// A copy that is still running.
+    Late(Late),
 }
 
 /// Why an answer is broken off: hyper then closes the connection, so that the client sees a
@@ -47,6 +50,13 @@ impl Answer {
     /// An answer of `length` bytes that are read as they are sent.
     pub(crate) fn stream(body: BodyOut, length: u64, record: Record) -> Answer {
         Answer { bytes: Source::Stream(body, length), record }
+    }
+
+    /// Makes an empty answer that of a copy which is still running.
+    pub(crate) fn follow(&mut self, late: Late) {
+        // What is recorded if the connection ends before the copy; the number is nginx's.
+        self.record.status = 499;
+        self.bytes = Source::Late(late);
     }
 }
 
@@ -76,6 +86,13 @@ impl Body for Answer {
                 None if *left > 0 => Some(Err(BrokenOff::Length(-i128::from(*left)))),
                 None => None,
             },
+            Source::Late(late) => match ready!(late.poll_piece(cx, &mut this.record)) {
+                Piece::More(bytes) => Some(Ok(bytes)),
+                Piece::Last(bytes) => {
+                    this.bytes = Source::Whole(Bytes::new());
+                    Some(Ok(bytes))
+                }
+            },
         };
         match data {
             Some(Ok(bytes)) => {
@@ -95,7 +112,7 @@ impl Body for Answer {
         match &self.bytes {
             Source::Whole(bytes) => bytes.is_empty(),
             // The end must be polled: it may be an error.
-            Source::Stream(..) => false,
+            Source::Stream(..) | Source::Late(_) => false,
         }
     }
 
@@ -103,6 +120,7 @@ impl Body for Answer {
         match &self.bytes {
             Source::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
             Source::Stream(_, left) => SizeHint::with_exact(*left),
+            Source::Late(_) => SizeHint::default(),
         }
     }
 }

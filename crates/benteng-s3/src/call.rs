@@ -82,6 +82,8 @@ pub(crate) struct Call {
     lines: Mutex<Vec<u8>>,
     /// Whether the answer to a HEAD is 206; s3s knows that only of GET.
     partial: AtomicBool,
+    /// Whether it is a copy that is authorized and under way.
+    copying: AtomicBool,
 }
 
 impl Call {
@@ -95,8 +97,8 @@ impl Call {
         note: Arc<Note>,
     ) -> Call {
         let (payload, out, lines) = (Mutex::new(Some(payload)), Mutex::default(), Mutex::default());
-        let partial = AtomicBool::new(false);
-        Call { who, conditions, headers, origin, intake, note, payload, out, lines, partial }
+        let (partial, copying) = (AtomicBool::new(false), AtomicBool::new(false));
+        Call { who, conditions, headers, origin, intake, note, payload, out, lines, partial, copying }
     }
 
     /// The call of a request that s3s hands to an operation; notes which one it is.
@@ -171,6 +173,16 @@ impl Call {
     /// Whether the answer to a HEAD is a 206.
     pub(crate) fn is_partial(&self) -> bool {
         self.partial.load(Ordering::Relaxed)
+    }
+
+    /// Notes that a copy is authorized: from now on its answer may begin before it ends.
+    pub(crate) fn begin_copy(&self) {
+        self.copying.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a copy has begun.
+    pub(crate) fn is_copying(&self) -> bool {
+        self.copying.load(Ordering::Relaxed)
     }
 
     /// Hands the bytes of a GET over to the answer.

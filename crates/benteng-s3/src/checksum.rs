@@ -11,7 +11,7 @@ use crc_fast::{CrcAlgorithm, checksum};
 use http::HeaderMap;
 use ring::digest;
 use s3s::dto::{ChecksumAlgorithm, ChecksumType};
-use s3s::{S3ErrorCode, S3Result};
+use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::body::Trailers;
 use crate::fault::fault;
@@ -193,21 +193,28 @@ pub(crate) fn content_md5(headers: &HeaderMap) -> S3Result<Option<[u8; 16]>> {
 /// Checks a body that is held whole (XML) against whatever the headers say about it.
 /// Returns whether they said anything.
 pub(crate) fn check_whole(headers: &HeaderMap, body: &[u8]) -> S3Result<bool> {
-    use md5::Digest as _;
-    let wrong = |what: &str| {
-        fault(S3ErrorCode::BadDigest, format!("The {what} you specified did not match what we received."))
-    };
-    let md5 = content_md5(headers)?;
-    if md5.is_some_and(|md5| md5::Md5::digest(body)[..] != md5) {
-        return Err(wrong("Content-MD5"));
-    }
+    let md5 = check_md5(headers, body)?;
     let sent = of_headers(headers)?;
     if let Some(sent) = &sent
         && compute(sent.kind, body) != sent.value
     {
         return Err(wrong(name(sent.kind).as_str()));
     }
-    Ok(md5.is_some() || sent.is_some())
+    Ok(md5 || sent.is_some())
+}
+
+/// As [`check_whole`], by `Content-MD5` alone.
+pub(crate) fn check_md5(headers: &HeaderMap, body: &[u8]) -> S3Result<bool> {
+    use md5::Digest as _;
+    let md5 = content_md5(headers)?;
+    if md5.is_some_and(|md5| md5::Md5::digest(body)[..] != md5) {
+        return Err(wrong("Content-MD5"));
+    }
+    Ok(md5.is_some())
+}
+
+fn wrong(what: &str) -> S3Error {
+    fault(S3ErrorCode::BadDigest, format!("The {what} you specified did not match what we received."))
 }
 
 fn compute(kind: ChecksumKind, body: &[u8]) -> Bytes {

@@ -3,13 +3,13 @@
 
 use benteng_meta::{Condition, ETag, Match};
 use benteng_objects::{AskedRange, ReadCondition};
-use http::HeaderMap;
 use http::header::{
     HeaderName, IF_MATCH, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
 };
-use s3s::S3Result;
+use http::{HeaderMap, Method};
+use s3s::{S3ErrorCode, S3Result};
 
-use crate::fault::invalid;
+use crate::fault::{fault, invalid};
 use crate::names::parse_http_date;
 
 /// Conditions and range of a request.
@@ -52,9 +52,45 @@ impl Conditions {
     }
 }
 
+/// Refuses a write whose condition would not be looked at: it would destroy what the client meant to keep (I8).
+pub(crate) fn check_write(method: &Method, headers: &HeaderMap) -> S3Result<()> {
+    if method.is_safe() {
+        return Ok(());
+    }
+    for (name, value) in headers {
+        let (name, value) = (name.as_str(), value.as_bytes().trim_ascii());
+        let dropped = match name {
+            // Beside If-Match it does not count (RFC 9110 §13.1.4).
+            "if-unmodified-since" => !headers.contains_key(IF_MATCH),
+            "if-none-match" => *method == Method::DELETE,
+            _ => false,
+        };
+        if dropped && !value.is_empty() {
+            let message = format!(
+                "A header you provided implies functionality that is not implemented: {name}; use If-Match"
+            );
+            return Err(fault(S3ErrorCode::NotImplemented, message));
+        }
+        let condition =
+            matches!(name, "if-match" | "if-none-match") || name.starts_with("x-amz-copy-source-if-");
+        // An empty If-Match is a tag that the client has lost.
+        if condition && !value.is_ascii() || name == "if-match" && value.is_empty() {
+            return Err(invalid(format!(
+                "The {name} header is empty or not ASCII; correct it or leave it out."
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// All values of a header as one; the header is gone afterwards.
 fn text(headers: &mut HeaderMap, name: &HeaderName) -> Option<String> {
-    let values: Vec<&str> = headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect();
+    // What is no text is still there, and matches nothing.
+    let values: Vec<String> = headers
+        .get_all(name)
+        .iter()
+        .map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
+        .collect();
     let joined = (!values.is_empty()).then(|| values.join(","));
     headers.remove(name);
     joined.filter(|text| !text.trim().is_empty())

@@ -6,11 +6,25 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::dto::{Metadata, TaggingHeader};
 use s3s::{S3ErrorCode, S3Result};
 
-use crate::fault::fault;
+use crate::fault::{fault, invalid};
 use crate::names;
 
 /// All user metadata of an object together, names and values.
 const METADATA_MAX: usize = 2048;
+/// The values of all other headers that are stored with it, together.
+const SYSTEM_MAX: usize = 8 << 10;
+
+/// Refuses metadata on which s3s 0.14 panics: it takes `=?=` for both ends of an encoded word (RFC 2047).
+pub(crate) fn check_words(headers: &HeaderMap) -> S3Result<()> {
+    for (name, value) in headers.iter().filter(|(name, _)| name.as_str().starts_with("x-amz-meta-")) {
+        let text = std::str::from_utf8(value.as_bytes()).unwrap_or_default().trim();
+        if text.starts_with("=?") && text.ends_with("?=") && text.split_whitespace().any(|word| word == "=?=")
+        {
+            return Err(invalid(format!("The {name} header is wrongly encoded; write =?UTF-8?B?base64?=.")));
+        }
+    }
+    Ok(())
+}
 
 /// Reads what a writer says beside the bytes.
 pub(crate) fn take(
@@ -18,9 +32,11 @@ pub(crate) fn take(
     metadata: Option<Metadata>,
     tagging: Option<&TaggingHeader>,
 ) -> S3Result<Described> {
-    let text = |name: HeaderName| {
+    let mut length = 0;
+    let mut text = |name: HeaderName| {
         // Not `to_str`: a file name in Content-Disposition may well be UTF-8.
         let value = headers.get(name).and_then(|value| std::str::from_utf8(value.as_bytes()).ok());
+        length += value.map_or(0, str::len);
         value.filter(|value| !value.is_empty()).map(str::to_owned)
     };
     let mut user: Vec<(String, String)> = metadata.unwrap_or_default().into_iter().collect();
@@ -29,19 +45,21 @@ pub(crate) fn take(
         let message = "Your metadata headers exceed the maximum allowed metadata size";
         return Err(fault(S3ErrorCode::MetadataTooLarge, message));
     }
-    Ok(Described {
-        system: SystemHeaders {
-            content_type: text(http::header::CONTENT_TYPE),
-            content_encoding: text(CONTENT_ENCODING).and_then(|value| without_aws_chunked(&value)),
-            content_language: text(http::header::CONTENT_LANGUAGE),
-            content_disposition: text(http::header::CONTENT_DISPOSITION),
-            cache_control: text(http::header::CACHE_CONTROL),
-            expires: text(EXPIRES),
-            website_redirect: text(HeaderName::from_static("x-amz-website-redirect-location")),
-        },
-        user,
-        tags: tagging.map(|text| tags(text)).transpose()?.unwrap_or_default(),
-    })
+    let system = SystemHeaders {
+        content_type: text(http::header::CONTENT_TYPE),
+        content_encoding: text(CONTENT_ENCODING).and_then(|value| without_aws_chunked(&value)),
+        content_language: text(http::header::CONTENT_LANGUAGE),
+        content_disposition: text(http::header::CONTENT_DISPOSITION),
+        cache_control: text(http::header::CACHE_CONTROL),
+        expires: text(EXPIRES),
+        website_redirect: text(HeaderName::from_static("x-amz-website-redirect-location")),
+    };
+    if length > SYSTEM_MAX {
+        let message = "Content-Type, Content-Disposition, Cache-Control and the other headers that are stored \
+                       with an object may have 8192 bytes together; shorten them.";
+        return Err(fault(S3ErrorCode::RequestHeaderSectionTooLarge, message));
+    }
+    Ok(Described { system, user, tags: tagging.map(|text| tags(text)).transpose()?.unwrap_or_default() })
 }
 
 /// `Content-Encoding` without the token that only describes the transfer; `None` if nothing is left.
@@ -67,6 +85,10 @@ fn tags(text: &str) -> S3Result<Vec<(String, String)>> {
     let bad = |message: &'static str| fault(S3ErrorCode::InvalidTag, message);
     let mut tags: Vec<(String, String)> = Vec::new();
     let pairs = names::query_pairs(text).map_err(|_| bad("The tags are not URL-encoded UTF-8"))?;
+    // First: each tag is held against all before it.
+    if pairs.len() > 10 {
+        return Err(bad("Object tags cannot be greater than 10"));
+    }
     for (name, value, _) in pairs {
         let long = name.chars().count() > 128 || value.chars().count() > 256;
         if name.is_empty() || long {
@@ -76,9 +98,6 @@ fn tags(text: &str) -> S3Result<Vec<(String, String)>> {
             return Err(bad("Cannot provide multiple Tags with the same key"));
         }
         tags.push((name, value));
-    }
-    if tags.len() > 10 {
-        return Err(bad("Object tags cannot be greater than 10"));
     }
     Ok(tags)
 }

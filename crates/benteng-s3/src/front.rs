@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_host::{Busy, Host, random_array, timeout};
+use benteng_host::{Busy, Fut, Host, random_array, timeout};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SERVER};
@@ -19,8 +19,10 @@ use crate::answer::{Answer, Record};
 use crate::body::Intake;
 use crate::call::{Call, Note};
 use crate::checksum;
-use crate::condition::Conditions;
+use crate::condition::{self, Conditions};
+use crate::described;
 use crate::fault::{self, fault, internal};
+use crate::late::{self, Late};
 use crate::names::{self, Hosts};
 use crate::sign::{self, Keys, SigningKeys};
 use crate::xml;
@@ -59,8 +61,8 @@ pub(crate) struct Front {
     xml: Semaphore,
 }
 
-/// What s3s answered, with the call that it belongs to.
-type Served = (Response<Body>, Option<Arc<Call>>);
+/// What s3s answered, with the call that it belongs to, and the copy that is to give its body.
+type Served = (Response<Body>, Option<Arc<Call>>, Option<Late>);
 
 impl Front {
     /// `idle`: how long a body may give nothing; `scheme`: `http` or `https`.
@@ -85,17 +87,13 @@ impl Front {
         let waits = parts.headers.contains_key(EXPECT);
         let intake = Intake::new(incoming, Arc::clone(&self.host.clock), self.idle);
         let serve = self.serve(parts, &intake, &note);
-        let served = match AssertUnwindSafe(serve).catch_unwind().await {
-            Ok(served) => served,
-            // The panic hook has said what and where; this request ends, the node goes on.
-            Err(_) => {
-                metrics::counter!("benteng_s3_panics_total").increment(1);
-                Err(internal("the request panicked"))
-            }
-        };
-        let (response, call) = served.unwrap_or_else(|error| (render(error), None));
+        let served = AssertUnwindSafe(serve).catch_unwind().await.unwrap_or_else(|_| Err(panicked()));
+        let (response, call, late) = served.unwrap_or_else(|error| (render(error), None, None));
         let keep = intake.drain(waits).await;
         let mut response = self.finish(response, call.as_deref(), note, intake, busy);
+        if let Some(late) = late {
+            response.body_mut().follow(late);
+        }
         if !keep {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
@@ -122,6 +120,7 @@ impl Front {
         };
         let has_key = key.is_some_and(|key| !key.is_empty());
         check_operation(&parts, &pairs, has_key).map_err(|e| if anonymous { not_for_nobody() } else { e })?;
+        described::check_words(&parts.headers)?;
         let headers = parts.headers.clone();
         let conditions = Conditions::take(&mut parts.headers)?;
         for name in TAKEN {
@@ -142,12 +141,28 @@ impl Front {
         let (body, _budget) = if xml { self.read_xml(&call, &pairs).await? } else { (Bytes::new(), None) };
         parts.headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
         let request = Request::from_parts(parts, Body::from(body));
-        let response = self.service.call(request).await;
-        let response = response.map_err(|e| internal(&format!("s3s could not answer: {e:?}")))?;
+        let (response, late) = if call.headers.contains_key("x-amz-copy-source") {
+            late::answer(self.detach(request), &call, self.host.clock.as_ref()).await
+        } else {
+            (self.service.call(request).await.map_err(|e| unanswered(&e))?, None)
+        };
         if anonymous && response.status() == StatusCode::NOT_IMPLEMENTED {
             return Err(not_for_nobody());
         }
-        Ok((response, Some(call)))
+        Ok((response, Some(call), late))
+    }
+
+    /// The way of a request through s3s, as work that can outlast [`Front::handle`].
+    fn detach(&self, request: Request<Body>) -> Fut<Response<Body>> {
+        let service = self.service.clone();
+        Box::pin(async move {
+            let answered = AssertUnwindSafe(service.call(request)).catch_unwind().await;
+            match answered {
+                Ok(Ok(response)) => response,
+                Ok(Err(e)) => render(unanswered(&e)),
+                Err(_) => render(panicked()),
+            }
+        })
     }
 
     /// A share of the budget for XML of `length` bytes, if it needs one. Errors: `SlowDown`.
@@ -195,7 +210,14 @@ impl Front {
             body.extend_from_slice(&piece.map_err(|e| fault::body(&e))?);
         }
         drop(stream);
-        let checked = checksum::check_whole(&call.headers, &body)?;
+        let has = |wanted: &str| pairs.iter().any(|(name, _, _)| name == wanted);
+        let checked = if has("uploadId") && !has("delete") {
+            // The `x-amz-checksum-*` of a completion is the object's.
+            checksum::check_md5(&call.headers, &body)?
+        } else {
+            checksum::check_whole(&call.headers, &body)?
+        };
+        xml::check_markup(&body)?;
         if let Some((code, at)) = xml::foreign(&body) {
             // A parser that lets it pass would delete a key that no answer in XML can name.
             let message = format!(
@@ -204,7 +226,7 @@ impl Front {
             );
             return Err(fault(S3ErrorCode::MalformedXML, message));
         }
-        if pairs.iter().any(|(name, _, _)| name == "delete") && !checked {
+        if has("delete") && !checked {
             // Whoever deletes a thousand keys by a body that arrived damaged cannot undo it.
             let message = "Missing required header for this request: Content-MD5 OR x-amz-checksum-*";
             return Err(fault(S3ErrorCode::InvalidRequest, message));
@@ -282,7 +304,18 @@ pub(crate) fn check_operation(
             return Err(fault(S3ErrorCode::NotImplemented, message));
         }
     }
+    condition::check_write(&parts.method, &parts.headers)?;
     names::check_query(&parts.method, pairs, has_key)
+}
+
+/// The panic hook has said what and where; this request ends, the node goes on.
+fn panicked() -> S3Error {
+    metrics::counter!("benteng_s3_panics_total").increment(1);
+    internal("the request panicked")
+}
+
+fn unanswered(error: &s3s::HttpError) -> S3Error {
+    internal(&format!("s3s could not answer: {error:?}"))
 }
 
 fn not_for_nobody() -> S3Error {
@@ -347,7 +380,7 @@ fn render(error: S3Error) -> Response<Body> {
 }
 
 /// The code of an error document.
-fn error_code(body: &[u8]) -> Option<String> {
+pub(crate) fn error_code(body: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(body.get(..body.len().min(512))?).ok()?;
     let (_, rest) = text.split_once("<Error><Code>")?;
     Some(rest.split_once("</Code>")?.0.to_owned())

@@ -33,8 +33,8 @@ fn request(bytes: &[u8]) -> Option<Request<Bytes>> {
         out = out.header(HeaderName::from_bytes(line.get(..at)?).ok()?, value);
     }
     let out = out.body(Bytes::copy_from_slice(body)).ok()?;
-    // Whatever comes over a socket has a path.
-    out.uri().path().starts_with('/').then_some(out)
+    // Whatever comes over a socket has a path, and at most 100 headers.
+    (out.uri().path().starts_with('/') && out.headers().len() <= 100).then_some(out)
 }
 
 /// Operations that none is there: s3s routes and parses, and that is all.
@@ -54,7 +54,9 @@ pub fn whole_request(bytes: &[u8]) {
     front::promote(&pairs, &mut parts.headers);
     let has_key =
         parts.uri.path().get(1..).and_then(|p| p.split_once('/')).is_some_and(|(_, k)| !k.is_empty());
-    if front::check_operation(&parts, &pairs, has_key).is_err() {
+    if front::check_operation(&parts, &pairs, has_key).is_err()
+        || described::check_words(&parts.headers).is_err()
+    {
         return;
     }
     if Conditions::take(&mut parts.headers).is_err() {
@@ -136,6 +138,7 @@ fn read<T: for<'a> s3s::xml::Deserialize<'a>>(body: &[u8]) -> Option<T> {
 
 /// XML bodies: of a DELETE of many keys, of a completion, of a bucket's creation.
 pub fn documents(bytes: &[u8]) {
+    let _ = xml::check_markup(bytes);
     let foreign = xml::foreign(bytes);
     if let Some((_, at)) = foreign {
         assert!(at < bytes.len());
@@ -270,6 +273,8 @@ pub fn headers(bytes: &[u8]) {
     if let Ok(described) = described::take(&headers, None, None) {
         let mut out = HeaderMap::new();
         described::put(described.system.clone(), &mut out);
+        // The default type did not come in, and may be what is too much.
+        out.remove("content-type");
         let again = described::take(&out, None, None).expect("it was taken once");
         assert_eq!(again.system.content_disposition, described.system.content_disposition);
     }

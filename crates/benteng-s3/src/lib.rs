@@ -22,6 +22,7 @@ mod fault; // every error -> S3 code
 mod front; // what happens to a request before and after s3s
 #[cfg(debug_assertions)]
 pub mod fuzz; // what parsers must bear; none in a release build
+mod late; // the answer to a long copy
 mod names; // hosts, paths, queries
 mod ops; // the operations
 mod service; // the operations as s3s wants them

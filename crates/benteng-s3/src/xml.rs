@@ -1,6 +1,33 @@
 //! What XML 1.0 can carry. Keys may hold any character, its documents may not: neither as they
 //! are nor as references, and clients read a document that holds one as a broken answer.
 
+use s3s::{S3ErrorCode, S3Result};
+
+use crate::fault::fault;
+
+/// Elements of a document: 10,000 parts with all seven fields, and some to spare. Of the seven bytes of `<Part/>`
+/// s3s makes 160, before anybody is authorized (I7).
+const ELEMENTS_MAX: usize = 81_000;
+
+/// Refuses markup that s3s would misread, or that is too much for it.
+pub(crate) fn check_markup(body: &[u8]) -> S3Result<()> {
+    let tags = body.split(|byte| *byte == b'<').skip(1).filter(|tag| !tag.starts_with(b"/"));
+    for (before, tag) in tags.enumerate() {
+        // s3s drops these from a text: another key would be deleted than the one that is named (I8).
+        if tag.starts_with(b"!") && !tag.starts_with(b"!--") {
+            let message = "The XML you provided holds CDATA or a DOCTYPE. Nothing was done; send it without, \
+                           with special characters escaped.";
+            return Err(fault(S3ErrorCode::MalformedXML, message));
+        }
+        if before == ELEMENTS_MAX {
+            let message =
+                "The XML you provided has too many elements; list at most 10000 parts or 1000 objects.";
+            return Err(fault(S3ErrorCode::MalformedXML, message));
+        }
+    }
+    Ok(())
+}
+
 /// Whether XML 1.0 has this character (its production `Char`).
 fn carries(c: char) -> bool {
     matches!(c, '\t' | '\n' | '\r' | ' '..='\u{D7FF}' | '\u{E000}'..='\u{FFFD}' | '\u{10000}'..)

@@ -1,5 +1,7 @@
 //! The front over a real HTTP connection, with operations of the test's own behind it.
 
+mod copies; // long ones, whose answer begins before they end
+
 use std::sync::Mutex;
 
 use benteng_identity::{Principal, Role, Secret};
@@ -125,7 +127,10 @@ impl S3 for Fake {
 
 /// A connection to a front in front of `fake`.
 fn connect(fake: Fake) -> DuplexStream {
-    let host = benteng_host::real::host();
+    connect_on(benteng_host::real::host(), fake)
+}
+
+fn connect_on(host: Host, fake: impl S3) -> DuplexStream {
     let service = S3ServiceBuilder::new(fake).build();
     let hosts = Hosts::new(&["localhost".into()]).expect("it is a host name");
     let idle = Duration::from_millis(300);

@@ -60,6 +60,7 @@ impl Ops {
             (_, tags) => Wanted::Mixed { request, tags },
         };
         let condition = call.conditions.read.tags.clone();
+        call.begin_copy();
         let done = self.copy_described(&from, &to, &input.key, wanted, condition, algorithm).await?;
         let mut result = CopyObjectResult {
             checksum_type: done.checksum.as_ref().map(|sum| checksum::type_name(sum.composite.is_some())),
@@ -140,6 +141,7 @@ impl Ops {
             from.condition.tags.if_match = Some(Match::Tags(vec![source.etag]));
             from.range = Some(AskedRange::Between(first, last));
         }
+        call.begin_copy();
         let done = self.objects.copy_part(from, &to, &input.key, upload, number).await.map_err(of_source)?;
         let mut result = CopyPartResult {
             e_tag: Some(etag(&done.etag)),

@@ -3,7 +3,7 @@
 use benteng_identity::Action;
 use benteng_meta::ids::{BlobId, PartNumber};
 use benteng_meta::{ChecksumKind, Rejection, UploadChecksum};
-use benteng_objects::{ListedPart, UploadLine, UploadOptions};
+use benteng_objects::{ListedPart, Page, UploadLine, UploadOptions};
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result};
 
@@ -16,6 +16,8 @@ use crate::{described, names, xml};
 /// Parts of an upload, and lines of a page.
 const PARTS_MAX: usize = 10_000;
 const LINES_MAX: i32 = 1000;
+/// Rows that a listing of uploads reads at most for each line that its last look brought.
+const ROWS_PER_LINE: usize = 16;
 /// No upload of a key sorts behind this id.
 const LAST_ID: BlobId = BlobId(uuid::Uuid::max());
 
@@ -83,10 +85,10 @@ impl Ops {
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
         let call = Call::of(&req, "CompleteMultipartUpload", Some(&req.input.bucket))?;
         let input = req.input;
+        // Before anything is waited for: a list of empty parts is twenty times as large as its XML (I7).
+        let parts = listed_parts(input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default());
         let bucket = self.object(&call, Action::PutObject, &input.bucket, &input.key).await?;
-        let upload = upload_id(&input.upload_id)?;
-        let listed = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
-        let parts = listed_parts(listed)?;
+        let (upload, parts) = (upload_id(&input.upload_id)?, parts?);
         let whole = of_whole(&call)?;
         if let Some(size) = input.mpu_object_size {
             self.check_size(&bucket, &input.key, upload, &parts, size).await?;
@@ -253,45 +255,22 @@ impl Ops {
         }))
     }
 
-    /// A page of uploads with keys folded at the delimiter. Each group costs one look, whatever it holds.
+    /// A page of uploads with keys folded at the delimiter. Each group costs one look at most, whatever it holds.
     async fn fold_uploads(
         &self,
         bucket: &benteng_objects::Bucket,
         prefix: &str,
         delimiter: &str,
-        mut after: Option<(String, BlobId)>,
+        after: Option<(String, BlobId)>,
         limit: usize,
     ) -> S3Result<Folded> {
-        let mut folded = Folded::default();
-        if limit == 0 {
-            return Ok(folded);
+        let mut folded = Folded::new(after, limit);
+        while folded.rows_next > 0 {
+            let from = folded.after.as_ref().map(|(key, id)| (key.as_str(), *id));
+            let rows = self.objects.list_uploads(bucket, prefix, from, folded.rows_next).await;
+            folded.add(rows.map_err(fault::objects)?, prefix, delimiter);
         }
-        'pages: loop {
-            let from = after.as_ref().map(|(key, id)| (key.as_str(), *id));
-            let page = self.objects.list_uploads(bucket, prefix, from, 1000).await.map_err(fault::objects)?;
-            for line in page.lines {
-                if folded.uploads.len() + folded.common.len() == limit {
-                    folded.more = true;
-                    return Ok(folded);
-                }
-                match group(&line.key, prefix, delimiter) {
-                    Some(group) => {
-                        after = Some((behind(&group), LAST_ID));
-                        folded.last = Some((group.clone(), None));
-                        folded.common.push(group);
-                        continue 'pages;
-                    }
-                    None => {
-                        after = Some((line.key.clone(), line.upload));
-                        folded.last = Some((line.key.clone(), Some(line.upload)));
-                        folded.uploads.push(line);
-                    }
-                }
-            }
-            if !page.more {
-                return Ok(folded);
-            }
-        }
+        Ok(folded)
     }
 }
 
@@ -303,6 +282,56 @@ struct Folded {
     /// Key and id of the last line; a common prefix has no id.
     last: Option<(String, Option<BlobId>)>,
     more: bool,
+    /// Lines that still fit.
+    room: usize,
+    /// Where the next look begins.
+    after: Option<(String, BlobId)>,
+    /// Rows that it asks for; 0: the page is done.
+    rows_next: usize,
+}
+
+impl Folded {
+    fn new(after: Option<(String, BlobId)>, limit: usize) -> Folded {
+        // One row more than fits tells whether the listing goes on.
+        let rows_next = if limit == 0 { 0 } else { limit + 1 };
+        Folded { room: limit, after, rows_next, ..Folded::default() }
+    }
+
+    /// Takes the rows of one look, and plans the next.
+    fn add(&mut self, rows: Page<UploadLine>, prefix: &str, delimiter: &str) {
+        let room = self.room;
+        self.rows_next = 0;
+        self.after = rows.lines.last().map(|line| {
+            let own = (line.key.clone(), line.upload);
+            match group(&line.key, prefix, delimiter) {
+                // Never backwards: the last bytes of the longest keys have no room for the greatest character.
+                Some(group) => own.max((behind(&group), LAST_ID)),
+                None => own,
+            }
+        });
+        for line in rows.lines {
+            if self.common.last().is_some_and(|group| line.key.starts_with(group.as_str())) {
+                continue;
+            }
+            if self.room == 0 {
+                self.more = true;
+                return;
+            }
+            self.room -= 1;
+            if let Some(group) = group(&line.key, prefix, delimiter) {
+                self.last = Some((group.clone(), None));
+                self.common.push(group);
+            } else {
+                self.last = Some((line.key.clone(), Some(line.upload)));
+                self.uploads.push(line);
+            }
+        }
+        if rows.more {
+            // Among large groups most rows are read in vain.
+            let gained = (room - self.room).max(1);
+            self.rows_next = (self.room + 1).min(gained * ROWS_PER_LINE);
+        }
+    }
 }
 
 /// The common prefix that a key belongs to.
@@ -340,7 +369,9 @@ fn of_whole(call: &Call) -> S3Result<Option<benteng_meta::Checksum>> {
     let whole = checksum::of_headers(&call.headers)?;
     let wanted = call.headers.get("x-amz-checksum-type").and_then(|value| value.to_str().ok());
     let composite = whole.as_ref().is_some_and(|sum| sum.composite.is_some());
+    // A composite sum may come without its "-N".
     if let (Some(_), Some(wanted)) = (&whole, wanted)
+        && wanted != ChecksumType::COMPOSITE
         && wanted != checksum::type_name(composite).as_str()
     {
         let message = "The x-amz-checksum-type header is not the type of the checksum you provided.";

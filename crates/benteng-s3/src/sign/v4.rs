@@ -12,6 +12,8 @@ use crate::names;
 
 /// A presigned URL lives at most a week.
 const EXPIRES_MAX: i64 = 7 * 24 * 3600;
+/// Names in `SignedHeaders`; hyper takes no request with more than 100 headers.
+const SIGNED_MAX: usize = 128;
 /// SHA-256 of nothing.
 const EMPTY: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
@@ -178,8 +180,7 @@ async fn check(
     keys: &dyn Keys,
     signing: &SigningKeys,
 ) -> S3Result<Verified> {
-    let mut signed: Vec<String> = claim.signed.split(';').map(str::to_ascii_lowercase).collect();
-    signed.sort_unstable();
+    let signed = signed_names(claim.signed)?;
     all_signed(asked, &signed)?;
     let found = find(keys, claim.scope.key).await?;
     let given = hex::decode(claim.signature).map_err(|_| mismatch())?;
@@ -219,6 +220,18 @@ pub(crate) fn signature_of(
     let hash = hex::encode(digest::digest(&digest::SHA256, &request));
     let text = format!("AWS4-HMAC-SHA256\n{date}\n{}\n{hash}", scope.text());
     Some(hex::encode(hmac::sign(&scope.signing_key(secret), text.as_bytes())))
+}
+
+/// The names of `SignedHeaders`, sorted. Each brings its header into the canonical request, so one that is
+/// repeated would build gigabytes for a client that knows no secret (I7).
+fn signed_names(text: &str) -> S3Result<Vec<String>> {
+    let mut signed: Vec<String> = text.split(';').take(SIGNED_MAX + 1).map(str::to_ascii_lowercase).collect();
+    signed.sort_unstable();
+    if signed.len() > SIGNED_MAX || signed.windows(2).any(|two| two[0] == two[1]) {
+        let message = format!("SignedHeaders must name each header once, and at most {SIGNED_MAX} of them.");
+        return Err(fault(S3ErrorCode::AuthorizationHeaderMalformed, message));
+    }
+    Ok(signed)
 }
 
 /// Every `x-amz-*` header must be signed: else whoever holds a presigned PUT could add

@@ -70,3 +70,46 @@ fn a_group_is_skipped_as_a_whole() {
     assert_eq!(after_marker("a/b".into(), None, "", "/"), ("a/b".into(), LAST_ID));
     assert_eq!(after_marker("a".into(), Some(id), "", "/"), ("a".into(), id));
 }
+
+/// Folds uploads of these keys at "/". Returns the page, the looks that it took and the rows that they read.
+fn fold(keys: &[String], limit: usize) -> (Folded, usize, usize) {
+    let (upload, created) = (BlobId::default(), benteng_meta::ids::SiteTime(0));
+    let line =
+        |key: &String| UploadLine { key: key.clone(), upload, owner: String::new(), created, checksum: None };
+    let (mut folded, mut looks, mut rows) = (Folded::new(None, limit), 0, 0);
+    while folded.rows_next > 0 {
+        let from = folded.after.as_ref().map_or(0, |(after, _)| keys.partition_point(|key| key <= after));
+        let lines: Vec<UploadLine> = keys[from..].iter().take(folded.rows_next).map(line).collect();
+        let more = from + lines.len() < keys.len();
+        looks += 1;
+        rows += lines.len();
+        assert!(looks <= keys.len(), "the listing goes in circles");
+        folded.add(Page { lines, more }, "", "/");
+    }
+    (folded, looks, rows)
+}
+
+#[test]
+fn i7_a_listing_reads_little_more_than_it_shows() {
+    for (groups, each, limit, cost) in [
+        (500_usize, 1_usize, 1000_usize, (1_usize, 500_usize)),
+        (500, 1, 1, (1, 2)),
+        (500, 1, 0, (0, 0)),
+        (1, 2000, 1, (2, 2)),
+        (5, 2000, 1, (2, 3)),
+        (5, 2000, 1000, (6, 1065)),
+    ] {
+        let keys: Vec<String> = (0..groups * each).map(|n| format!("{:03}/{n:05}", n / each)).collect();
+        let (folded, looks, rows) = fold(&keys, limit);
+        assert_eq!((folded.common.len(), folded.more), (groups.min(limit), (1..groups).contains(&limit)));
+        assert_eq!((looks, rows), cost, "{limit} of {groups} groups of {each}");
+    }
+}
+
+#[test]
+fn a_group_of_the_longest_keys_is_shown_once() {
+    let name = format!("{}/", "a".repeat(1022));
+    let keys: Vec<String> = ('a'..='z').map(|last| format!("{name}{last}")).collect();
+    let (folded, _, _) = fold(&keys, 2);
+    assert_eq!((folded.common, folded.more), (vec![name], false));
+}
