@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use benteng_host::Host;
 use benteng_host::planted::{Bug, planted};
+use benteng_host::{Host, KvView};
 use benteng_meta::ids::StateSeq;
 use benteng_meta::{ClockRow, Envelope, Tx, codec, query};
 use futures::{FutureExt, Stream, StreamExt};
@@ -21,6 +21,10 @@ use crate::types::{Applied, Entry, EntryPayload, LogId, SnapshotMeta, StoredMemb
 const BATCH_ENTRIES: usize = 512;
 /// Bytes of entries applied as one batch: a larger write would hold readers up.
 const BATCH_BYTES: usize = 2 << 20;
+/// A transaction of this size takes no further entry: a DELETE of a few bytes moves thousands of rows.
+const TX_BYTES: usize = 8 << 20;
+/// Nor one that reads so many rows ahead: they are read again if it ends before their entries.
+const AHEAD_ROWS: usize = 4096;
 
 /// How far the state has come; what readers wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -106,7 +110,7 @@ impl Machine {
         match self.host.fate.abort(&format!("J6: the state cannot be written: {e}")).await {}
     }
 
-    async fn apply_batch(&mut self, batch: Vec<EntryResponder<Types>>) -> Result<(), io::Error> {
+    async fn apply_batch(&mut self, mut batch: Vec<EntryResponder<Types>>) -> Result<(), io::Error> {
         let Some(last) = batch.last().map(|(entry, _)| entry.log_id) else { return Ok(()) };
         for (entry, _) in &batch {
             benteng_host::witness("applied", u128::from(entry.log_id.index), || digest(entry));
@@ -115,23 +119,32 @@ impl Machine {
         if let Some(log) = self.log.as_ref().filter(|_| !planted(Bug::AppliedAheadOfLog)) {
             log.durable(last.index).await?;
         }
+        while !batch.is_empty() {
+            self.apply_front(&mut batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes from the front of `batch` what goes into one write, applies and answers it.
+    async fn apply_front(&mut self, batch: &mut Vec<EntryResponder<Types>>) -> Result<(), io::Error> {
         let mut standing = self.state.standing();
         standing.switched = false;
         let live = self.state.live();
-        let (changes, answers, clock) = match apply_all(&live, &batch, &mut standing) {
+        let (changes, answers, clock) = match apply_some(&live, batch, &mut standing) {
             Ok(done) => done,
             Err(benteng_meta::Error::Decode { what, why }) => {
                 return Err(self.not_understood(what, &why).await);
             }
             Err(e @ benteng_meta::Error::Store(_)) => return Err(self.halt(e)),
         };
+        let last = batch[answers.len() - 1].0.log_id;
         assert_eq!(standing.last, Some(last), "I6: the last entry of a batch is the last applied");
         if let Err(e) = self.state.commit(changes, standing).await {
             return Err(self.write_failed(e).await);
         }
-        metrics::histogram!("benteng_raft_apply_batch_entries").record(batch.len() as f64);
+        metrics::histogram!("benteng_raft_apply_batch_entries").record(answers.len() as f64);
         self.reached(last.index + 1, &clock);
-        for ((_, responder), answer) in batch.into_iter().zip(answers) {
+        for ((_, responder), answer) in batch.drain(..answers.len()).zip(answers) {
             if let Some(responder) = responder {
                 responder.send(answer);
             }
@@ -156,24 +169,35 @@ fn digest(entry: &Entry) -> u128 {
     u128::from(*entry.log_id.leader_id) << 64 | u128::from(sum)
 }
 
-type AppliedAll = (benteng_host::Batch, Vec<Applied>, ClockRow);
+type AppliedSome = (benteng_host::Batch, Vec<Applied>, ClockRow);
 
-/// Applies entries to one transaction over the live rows.
-fn apply_all(
-    live: &Rows,
+/// Applies entries to one transaction over the live rows until that is full, one at least; each has its answer.
+fn apply_some(
+    live: &dyn KvView,
     batch: &[EntryResponder<Types>],
     standing: &mut Standing,
-) -> benteng_meta::Result<AppliedAll> {
+) -> benteng_meta::Result<AppliedSome> {
     let mut tx = Tx::new(live);
-    let commands = batch.iter().map(|(entry, _)| command(entry)).collect::<Result<Vec<_>, _>>()?;
-    tx.read_ahead(commands.iter().flatten().flat_map(benteng_meta::apply::asked_first).collect())?;
-    let mut answers = Vec::with_capacity(batch.len());
+    let (mut commands, mut ahead) = (Vec::with_capacity(batch.len()), Vec::new());
+    for (entry, _) in batch {
+        let command = command(entry)?;
+        ahead.extend(command.iter().flat_map(benteng_meta::apply::asked_first));
+        commands.push(command);
+        if ahead.len() >= AHEAD_ROWS {
+            break;
+        }
+    }
+    tx.read_ahead(ahead)?;
+    let mut answers = Vec::with_capacity(commands.len());
     for ((entry, _), command) in batch.iter().zip(&commands) {
         answers.push(command.as_ref().map_or(Ok(Applied::Nothing), |command| apply_one(&mut tx, command))?);
         if let EntryPayload::Membership(membership) = &entry.payload {
             standing.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
         }
         standing.last = Some(entry.log_id);
+        if tx.bytes() >= TX_BYTES {
+            break;
+        }
     }
     let clock = query::clock(&tx)?;
     Ok((tx.into_batch(), answers, clock))
@@ -281,5 +305,52 @@ impl RaftSnapshotBuilder<Types> for Machine {
             self.state.flush().await.map_err(io::Error::other)?;
         }
         Ok(snapshot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use benteng_meta::ids::*;
+    use benteng_meta::{BlobRow, Body, Command, DeleteKey, ETag, ObjectRow, UsageRow, key};
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::types::Proposal;
+
+    /// Of four DELETEs, each of which names one object of `bytes` so many `times`, `expected` go into the first write.
+    fn check(bytes: usize, times: usize, expected: u8) {
+        let (bucket, at) = (BucketId::default(), SiteTime(0));
+        let usage = codec::encode(&UsageRow::default());
+        let mut rows = BTreeMap::from([(key::site(), Bytes::new()), (key::usage(bucket), usage)]);
+        let mut batch: Vec<EntryResponder<Types>> = Vec::new();
+        for n in 1..=4_u8 {
+            let (blob, name) = (BlobId::from_random([n; 16]), n.to_string());
+            let etag = ETag { md5: [0; 16], parts: None };
+            let row = ObjectRow { blob, size: 0, etag, modified: at, seq: StateSeq(0), checksum: None };
+            rows.insert(key::object(bucket, name.as_bytes()), codec::encode(&row));
+            let (dek, body) = (Bytes::new(), Body::Inline(vec![0_u8; bytes].into()));
+            let described = benteng_meta::Described::default();
+            let row = BlobRow { bucket, key: name.clone(), size: 0, dek, checksum: None, described, body };
+            rows.insert(key::blob(blob), codec::encode(&row));
+            let keys = vec![DeleteKey { key: name, if_match: None }; times];
+            let (id, command) = (CommandId::from_random([n; 16]), Command::DeleteObjects { bucket, keys });
+            let envelope = codec::encode(&Envelope { id, stamp: at, deadline: at, gateway: None, command });
+            let log_id = LogId::from(crate::wire::WireLogId { term: 1, index: n.into() });
+            let payload = EntryPayload::Normal(Proposal { stamp: at, envelope });
+            batch.push((Entry { log_id, payload }, None));
+        }
+        let mut standing = Standing::default();
+        let (_, answers, _) = apply_some(&rows, &batch, &mut standing).expect("readable");
+        assert_eq!(answers.len(), usize::from(expected));
+        assert_eq!(standing.last.map(|last| last.index), Some(u64::from(expected)));
+    }
+
+    #[test]
+    fn i7_a_write_ends_with_the_entry_that_fills_it() {
+        check(1, 1, 4);
+        check(TX_BYTES / 2, 1, 2);
+        check(1, AHEAD_ROWS / 3, 3);
     }
 }

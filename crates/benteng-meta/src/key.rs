@@ -261,6 +261,11 @@ pub fn repairs(group: PlacementGroup) -> Bytes {
     repair_prefix(group).end()
 }
 
+/// The prefix of those of one blob.
+pub(crate) fn repairs_of(group: PlacementGroup, blob: BlobId) -> Bytes {
+    repair_prefix(group).raw(blob.0.as_bytes()).end()
+}
+
 fn repair_prefix(group: PlacementGroup) -> Build {
     Build::table(Table::Repair).raw(&group.0.to_be_bytes())
 }

@@ -11,6 +11,9 @@ use crate::codec::{self, Versioned};
 use crate::key::Table;
 use crate::{Error, Result};
 
+/// What a row costs in a map and in a batch, beside its key and value.
+const ROW_BYTES: usize = 128;
+
 /// A transaction: reads fall through to the base, writes stay here until [`Tx::into_batch`].
 pub struct Tx<'a> {
     base: &'a dyn KvView,
@@ -19,12 +22,14 @@ pub struct Tx<'a> {
     seen: Mutex<HashMap<Bytes, Option<Bytes>>>,
     /// A placement was written since [`Tx::placements_changed`] was asked.
     placements_changed: bool,
+    /// Bytes of all changes, of those that were overwritten too.
+    written: usize,
 }
 
 impl<'a> Tx<'a> {
     /// Starts with no changes over `base`.
     pub fn new(base: &'a dyn KvView) -> Tx<'a> {
-        Tx { base, changes: BTreeMap::new(), seen: Mutex::default(), placements_changed: false }
+        Tx { base, changes: BTreeMap::new(), seen: Mutex::default(), placements_changed: false, written: 0 }
     }
 
     /// The row at `key`.
@@ -70,12 +75,22 @@ impl<'a> Tx<'a> {
     /// Writes a row.
     pub fn put<T: Versioned>(&mut self, key: Bytes, row: &T) {
         self.placements_changed |= key.first() == Some(&(Table::Placement as u8));
-        self.changes.insert(key, Some(codec::encode(row)));
+        self.change(key, Some(codec::encode(row)));
     }
 
     /// Removes a row; no matter if there is none.
     pub fn delete(&mut self, key: Bytes) {
-        self.changes.insert(key, None);
+        self.change(key, None);
+    }
+
+    fn change(&mut self, key: Bytes, value: Option<Bytes>) {
+        self.written += ROW_BYTES + key.len() + value.as_ref().map_or(0, Bytes::len);
+        self.changes.insert(key, value);
+    }
+
+    /// About how much memory it holds. Not for commands: it depends on where a replica began its batch (I6).
+    pub fn bytes(&self) -> usize {
+        self.written + ROW_BYTES * self.seen.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
     /// Removes a row and returns it.
@@ -109,8 +124,8 @@ impl<'a> Tx<'a> {
     pub(crate) fn absorb(&mut self, batch: Batch) {
         for op in batch.ops {
             match op {
-                benteng_host::Op::Put(key, value) => drop(self.changes.insert(key, Some(value))),
-                benteng_host::Op::Delete(key) => drop(self.changes.insert(key, None)),
+                benteng_host::Op::Put(key, value) => self.change(key, Some(value)),
+                benteng_host::Op::Delete(key) => self.change(key, None),
                 // Transactions write rows one by one.
                 benteng_host::Op::DeleteRange(..) => {}
             }

@@ -1,22 +1,16 @@
-//! Buckets: resolve, list, create, delete; deletes and listings within one.
-
-use std::sync::Arc;
+//! Buckets: resolve, list, create, delete; listings within one.
 
 use benteng_host::{KvView, compute, probe, random_array};
 use benteng_keys::BucketKey;
 use benteng_meta::ids::*;
 use benteng_meta::query::{After, Listed};
-use benteng_meta::{
-    Answer, BucketRow, Command, DeleteKey, ObjectRow, Rejection, Revision, UsageRow, key, query,
-};
+use benteng_meta::{Answer, BucketRow, Command, ObjectRow, Rejection, Revision, UsageRow, key, query};
 
 use crate::core::Core;
 use crate::{Bucket, Error, ListAfter, ListOptions, Page, Result, revision};
 
 /// Uploads that are aborted per look at the state when a bucket is deleted.
 const ABORT_PAGE: usize = 100;
-/// Keys of one DELETE command.
-const DELETE_MAX: usize = 1000;
 
 pub(crate) fn bucket(name: &str, row: BucketRow) -> Bucket {
     Bucket { name: name.to_owned(), id: row.id, owner: row.owner, created: row.created }
@@ -88,25 +82,19 @@ pub(crate) async fn create(core: &Core, name: &str, owner: &str) -> Result<Bucke
 }
 
 pub(crate) async fn delete(core: &Core, bucket: &Bucket) -> Result<()> {
-    let view = core.group.read().await?;
-    let row = row(&*view, bucket)?;
-    let usage: UsageRow = query::get(&*view, &key::usage(row.id))?.unwrap_or_default();
-    // Nothing is aborted for a deletion that cannot be.
-    if usage.objects > 0 {
-        return Err(Rejection::BucketNotEmpty.into());
-    }
-    drop(view);
+    let mut after = None;
     loop {
-        let uploads = query::uploads(&*core.group.local()?, row.id, "", None, ABORT_PAGE)?;
-        let full = uploads.len() == ABORT_PAGE;
-        for (key, upload, _) in uploads {
-            let command = Command::AbortUpload { bucket: row.id, key, upload };
+        let uploads = abortable(&*core.group.read().await?, bucket, after.as_ref())?;
+        after = uploads.get(ABORT_PAGE - 1).cloned();
+        for (key, upload) in uploads {
+            deletable(&*core.group.local()?, bucket)?;
+            let command = Command::AbortUpload { bucket: bucket.id, key, upload };
             match core.group.propose(command, None).await {
                 Ok(_) | Err(benteng_consensus::Error::Rejected(Rejection::NoSuchUpload)) => {}
                 Err(e) => return Err(e.into()),
             }
         }
-        if !full {
+        if after.is_none() {
             break;
         }
     }
@@ -114,13 +102,36 @@ pub(crate) async fn delete(core: &Core, bucket: &Bucket) -> Result<()> {
     let name = bucket.name.clone();
     let older = revision::lacking(core, Revision::BUCKETS_DELETED_BY_ID).await?;
     let command = if older.is_empty() {
-        Command::DeleteBucket { name, id: row.id }
+        Command::DeleteBucket { name, id: bucket.id }
     } else {
         tracing::warn!(nodes = ?older, "a bucket is deleted by its name alone: these nodes are of an older release, or do not answer");
         Command::DeleteBucketByName { name }
     };
     core.group.propose(command, None).await?;
     Ok(())
+}
+
+/// Refuses as `apply` would once the uploads are gone: nothing is aborted for a deletion that cannot be.
+fn deletable(view: &dyn KvView, bucket: &Bucket) -> Result<()> {
+    let usage: UsageRow = query::get(view, &key::usage(bucket.id))?.ok_or(Rejection::NoSuchBucket)?;
+    let locations = view.get(&key::locations(bucket.id)).map_err(benteng_meta::Error::from)?;
+    if usage.objects > 0 || locations.is_some() {
+        return Err(Rejection::BucketNotEmpty.into());
+    }
+    Ok(())
+}
+
+/// The next page of uploads of a bucket that holds nothing else.
+fn abortable(
+    view: &dyn KvView,
+    bucket: &Bucket,
+    after: Option<&(String, BlobId)>,
+) -> Result<Vec<(String, BlobId)>> {
+    row(view, bucket)?;
+    deletable(view, bucket)?;
+    let after = after.map(|(key, upload)| (key.as_str(), *upload));
+    let uploads = query::uploads(view, bucket.id, "", after, ABORT_PAGE)?;
+    Ok(uploads.into_iter().map(|(key, upload, _)| (key, upload)).collect())
 }
 
 pub(crate) async fn usage(core: &Core, bucket: &Bucket) -> Result<UsageRow> {
@@ -161,18 +172,35 @@ fn objects(view: &dyn KvView, bucket: BucketId, options: &ListOptions) -> Result
     Ok(Page { lines, more })
 }
 
-pub(crate) async fn delete_objects(
-    core: &Arc<Core>,
-    bucket: &Bucket,
-    keys: Vec<DeleteKey>,
-) -> Result<Vec<std::result::Result<(), Rejection>>> {
-    let mut results = Vec::with_capacity(keys.len());
-    for keys in keys.chunks(DELETE_MAX) {
-        let command = Command::DeleteObjects { bucket: bucket.id, keys: keys.to_vec() };
-        match core.group.propose(command, None).await? {
-            Answer::Deleted(of_these) => results.extend(of_these),
-            other => return Err(Error::Unknown { why: format!("the deletion answered {other:?}") }),
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use benteng_meta::{Described, UploadRow, codec};
+    use bytes::Bytes;
+
+    use super::*;
+
+    #[test]
+    fn uploads_are_aborted_page_by_page_while_nothing_else_keeps_the_bucket() {
+        let (id, created) = (BucketId::default(), SiteTime(0));
+        let row = BucketRow { id, owner: String::new(), created, key: Bytes::new(), kek: KekVersion(1) };
+        let usage = |objects| (key::usage(id), codec::encode(&UsageRow { objects, bytes: 0, uploads: 130 }));
+        let mut rows = BTreeMap::from([(key::bucket("arsip"), codec::encode(&row)), usage(0)]);
+        let of = bucket("arsip", row);
+        let (dek, described) = (Bytes::new(), Described::default());
+        let upload = UploadRow { owner: String::new(), created, dek, described, checksum: None };
+        for n in 0..130 {
+            rows.insert(key::upload(id, b"besar", BlobId::from_random([n; 16])), codec::encode(&upload));
+        }
+        let first = abortable(&rows, &of, None).expect("only uploads");
+        let second = abortable(&rows, &of, first.last()).expect("only uploads");
+        assert_eq!((first.len(), second.len()), (100, 30));
+        for (row_key, value) in [usage(1), (key::locations(id), Bytes::new())] {
+            let mut rows = rows.clone();
+            rows.insert(row_key, value);
+            let second = abortable(&rows, &of, first.last());
+            assert!(matches!(second, Err(Error::Rejected(Rejection::BucketNotEmpty))), "{second:?}");
         }
     }
-    Ok(results)
 }

@@ -23,7 +23,6 @@ pub(crate) struct Found {
     pub(crate) blob: BlobRow,
     pub(crate) range: Option<ByteRange>,
     dek: Dek,
-    source: Source,
 }
 
 enum Source {
@@ -60,10 +59,8 @@ pub(crate) fn look_up(
         || benteng_meta::Error::Decode { what: "object", why: format!("blob {} is not there", object.blob) };
     let blob = query::blob(view, object.blob)?.ok_or_else(unreadable)?;
     let range = asked_range(options, &blob)?;
-    let whole = ByteRange { start: 0, end: blob.size };
-    let source = source(view, object.blob, &blob, range.unwrap_or(whole))?;
     let dek = Keys::blob_dek(&bucket_key, object.blob, &blob)?;
-    Ok(Found { object, blob, range, dek, source })
+    Ok(Found { object, blob, range, dek })
 }
 
 fn asked_range(options: &GetOptions, blob: &BlobRow) -> Result<Option<ByteRange>> {
@@ -100,7 +97,7 @@ pub(crate) fn whole(
     key: &str,
 ) -> Result<(ObjectRow, Dek, Whole)> {
     let found = look_up(core, view, of, key, &GetOptions::default(), Purpose::Answer)?;
-    let whole = match found.source {
+    let whole = match source(view, &found)? {
         Source::Inline(sealed, _) => Whole::Inline(found.dek.open_inline(&sealed)?),
         Source::Chunks(segments) => Whole::Chunks(segments),
     };
@@ -115,7 +112,10 @@ pub(crate) enum Whole {
     Chunks(Vec<Segment>),
 }
 
-fn source(view: &dyn KvView, id: BlobId, blob: &BlobRow, range: ByteRange) -> Result<Source> {
+/// Where the bytes are that were asked for: a row is read for each of their parts, so not for a HEAD.
+fn source(view: &dyn KvView, found: &Found) -> Result<Source> {
+    let (id, blob) = (found.object.blob, &found.blob);
+    let range = found.range.unwrap_or(ByteRange { start: 0, end: blob.size });
     match &blob.body {
         Body::Inline(sealed) => Ok(Source::Inline(sealed.clone(), range.start..range.end)),
         Body::Single(row) => {
@@ -190,9 +190,9 @@ pub(crate) async fn open(
         // The floor first: from here on nothing that the view shows is removed (O5).
         let floor = Arc::new(core.hold_floor());
         let view = core.group.read().await?;
-        let mut found = look_up(core, &*view, of, key, options, purpose)?;
+        let found = look_up(core, &*view, of, key, options, purpose)?;
+        let source = source(&*view, &found)?;
         drop(view);
-        let source = std::mem::replace(&mut found.source, Source::Chunks(Vec::new()));
         let segments = match source {
             Source::Inline(sealed, within) => {
                 let plain = found.dek.open_inline(&sealed)?;

@@ -15,13 +15,14 @@ mod ahead; // pieces of a read before they are asked for
 mod api; // what a request says and what it gets
 mod authentic; // whether a copy is what its writer sealed
 mod body; // cuts a request body into chunks
-mod bucket; // buckets, listings, deletes
+mod bucket; // buckets, listings
 mod budget; // admission by bytes
 mod by_id; // rows that stand under a name, by their id
 mod commit; // from stored chunks to a committed row
 mod compare; // holders of a group compare what they have
 mod copy; // one copy of a chunk, here or elsewhere
 mod core; // what requests and loops share
+mod delete; // DELETE, in commands of bounded weight
 mod digest; // MD5 and checksums, of bodies and of parts
 mod disk; // this node's own store
 mod elsewhere; // another process that is this node

@@ -15,8 +15,8 @@ use crate::read::Consumer;
 use crate::upload::UploadName;
 use crate::{
     BodyIn, Bucket, CopySource, Error, GetOptions, Got, HotTable, ListOptions, ListedPart, Page, PartLine,
-    PutDone, PutOptions, Result, SiteStatus, Snapshot, UploadLine, UploadOptions, bucket, get, put, status,
-    upload,
+    PutDone, PutOptions, Result, SiteStatus, Snapshot, UploadLine, UploadOptions, bucket, delete, get, put,
+    status, upload,
 };
 
 /// The object layer of this node. Cheap to clone; any node serves any request.
@@ -137,15 +137,15 @@ impl Objects {
         Snapshot::take(&self.core).await
     }
 
-    /// Deletes objects; one result per key, in order. More than 1000 keys take several commands. A key that is not
-    /// there is no error, unless a condition names it.
+    /// Deletes objects; one result per key, in order. Many keys or large objects take several commands. A key that
+    /// is not there is no error, unless a condition names it.
     /// Errors: `Rejected(NoSuchBucket)`, `Unavailable`; `Unknown`: some or all may be gone.
     pub async fn delete(
         &self,
         bucket: &Bucket,
         keys: Vec<DeleteKey>,
     ) -> Result<Vec<std::result::Result<(), Rejection>>> {
-        bucket::delete_objects(&self.core, bucket, keys).await
+        delete::objects(&self.core, bucket, keys).await
     }
 
     /// A page of a bucket's objects in the order of their keys' bytes (I2). Cost follows the page, not the bucket.

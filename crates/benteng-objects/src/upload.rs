@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{KvView, random_array};
+use benteng_host::{KvView, compute, random_array};
 use benteng_meta::ids::*;
 use benteng_meta::{
     Answer, Checksum, ChecksumKind, Command, CompleteUpload, CompletedRow, Condition, ETag, PartRow,
@@ -22,6 +22,9 @@ use crate::{
     BodyIn, Bucket, CopySource, Error, ListedPart, Page, PartLine, PutDone, PutOptions, Result, SentChecksum,
     UploadLine, UploadOptions, bucket,
 };
+
+/// Parts of a completion that are checked on the node's own threads: each is a row to read and a CRC to combine.
+const FEW_PARTS: usize = 4;
 
 /// What names an upload.
 #[derive(Clone, Copy)]
@@ -203,9 +206,50 @@ pub(crate) async fn complete(
         Err(Error::Rejected(Rejection::NoSuchUpload)) => return completed(&*view, name, etag),
         Err(e) => return Err(e),
     };
+    let (upload, asked) = (name.upload, row.checksum);
+    let Checked { parts, checksum } = if parts.len() <= FEW_PARTS {
+        let checked = check_parts(&*view, upload, asked, &parts)?;
+        drop(view);
+        checked
+    } else {
+        let check = move || check_parts(&*view, upload, asked, &parts);
+        let checked = compute(&*core.host.tasks, "complete", check).await;
+        checked.map_err(|e| Error::Unavailable { why: e.to_string() })??
+    };
+    if let Some(sent) = whole {
+        let computed = checksum.as_ref().filter(|computed| computed.kind == sent.kind);
+        compare(kind_name(sent.kind), &sent.value, computed.map_or(&[][..], |computed| &computed.value))?;
+    }
+    let command = CompleteUpload {
+        bucket: name.bucket.id,
+        key: name.key.to_owned(),
+        upload: name.upload,
+        parts,
+        etag,
+        checksum,
+        condition,
+    };
+    match core.group.propose(Command::CompleteUpload(Box::new(command)), None).await? {
+        Answer::Completed { etag, checksum, at } => Ok(PutDone { etag, checksum, modified: at }),
+        other => Err(Error::Unknown { why: format!("the completion answered {other:?}") }),
+    }
+}
+
+/// The attempts that a client's list means, and the checksum of their whole.
+struct Checked {
+    parts: Vec<(PartNumber, Attempt)>,
+    checksum: Option<Checksum>,
+}
+
+fn check_parts(
+    view: &dyn KvView,
+    upload: BlobId,
+    asked: Option<UploadChecksum>,
+    parts: &[ListedPart],
+) -> Result<Checked> {
     let mut rows: Vec<(PartNumber, PartRow)> = Vec::with_capacity(parts.len());
-    for part in &parts {
-        let row = query::part(&*view, name.upload, part.number)?;
+    for part in parts {
+        let row = query::part(view, upload, part.number)?;
         let is_it = |row: &PartRow| {
             row.md5 == part.etag.md5
                 && part.etag.parts.is_none()
@@ -216,25 +260,8 @@ pub(crate) async fn complete(
         let row = row.filter(is_it).ok_or(Rejection::InvalidPart(part.number))?;
         rows.push((part.number, row));
     }
-    drop(view);
-    let checksum = whole_checksum(row.checksum, &rows.iter().map(|(_, row)| row).collect::<Vec<_>>())?;
-    if let Some(sent) = whole {
-        let computed = checksum.as_ref().filter(|computed| computed.kind == sent.kind);
-        compare(kind_name(sent.kind), &sent.value, computed.map_or(&[][..], |computed| &computed.value))?;
-    }
-    let command = CompleteUpload {
-        bucket: name.bucket.id,
-        key: name.key.to_owned(),
-        upload: name.upload,
-        parts: rows.iter().map(|(number, row)| (*number, row.attempt)).collect(),
-        etag,
-        checksum,
-        condition,
-    };
-    match core.group.propose(Command::CompleteUpload(Box::new(command)), None).await? {
-        Answer::Completed { etag, checksum, at } => Ok(PutDone { etag, checksum, modified: at }),
-        other => Err(Error::Unknown { why: format!("the completion answered {other:?}") }),
-    }
+    let checksum = whole_checksum(asked, &rows.iter().map(|(_, row)| row).collect::<Vec<_>>())?;
+    Ok(Checked { parts: rows.iter().map(|(number, row)| (*number, row.attempt)).collect(), checksum })
 }
 
 /// The answer to a completion that is repeated (L4).

@@ -25,10 +25,8 @@ pub(super) fn bury_blob(tx: &mut Tx<'_>, blob: BlobId, now: Now) -> Result<()> {
         bury_part(tx, blob, PartNumber(1), part.clone(), now)?;
     }
     if let Body::Multipart(_) = &row.body {
-        for (number, part) in upload::parts_of(tx, blob)? {
-            tx.delete(key::part(blob, Some(number)));
-            bury_part(tx, blob, number, part, now)?;
-        }
+        let parts = upload::parts_of(tx, blob)?;
+        bury_parts(tx, blob, parts, now)?;
     }
     tx.put(key::dead_blob(now.seq, blob), &DeadBlobRow { blob: row, at: now.at });
     Ok(())
@@ -42,10 +40,28 @@ pub(super) fn bury_part(
     part: PartRow,
     now: Now,
 ) -> Result<()> {
-    let chunks = chunks_of(part.size);
-    topology::cancel_repair(tx, blob, number, part.attempt, chunks)?;
-    let row_key = key::dead_part(now.seq, blob, number, part.attempt);
-    tx.put(row_key, &DeadPartRow { chunks, part: Some(part), at: now.at });
+    mark_dead(tx, blob, vec![(number, part)], now)
+}
+
+/// Takes the rows of parts away and marks their chunks dead.
+pub(super) fn bury_parts(
+    tx: &mut Tx<'_>,
+    blob: BlobId,
+    parts: Vec<(PartNumber, PartRow)>,
+    now: Now,
+) -> Result<()> {
+    for (number, _) in &parts {
+        tx.delete(key::part(blob, Some(*number)));
+    }
+    mark_dead(tx, blob, parts, now)
+}
+
+fn mark_dead(tx: &mut Tx<'_>, blob: BlobId, parts: Vec<(PartNumber, PartRow)>, now: Now) -> Result<()> {
+    topology::cancel_repair(tx, blob, &parts)?;
+    for (number, part) in parts {
+        let row_key = key::dead_part(now.seq, blob, number, part.attempt);
+        tx.put(row_key, &DeadPartRow { chunks: chunks_of(part.size), part: Some(part), at: now.at });
+    }
     Ok(())
 }
 

@@ -5,6 +5,7 @@ mod lake; // commits of tables, and the fence around their files
 mod moves; // moves of placement groups end
 mod nodes; // nodes are drained and removed, and counts fall by command alone
 mod queues; // what is forgotten in order begins where it says
+mod repairs; // what dies leaves the repair queue
 mod uploads; // multipart uploads free what they must
 
 use std::collections::BTreeMap;

@@ -1,5 +1,7 @@
 //! The site, gateways, placement and the repair queue (rules O2, O3, S8).
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use benteng_host::planted::{Bug, planted};
 use benteng_host::{KvView, Visit, prefix_end, witness};
 use bytes::Bytes;
@@ -11,6 +13,8 @@ use crate::{Answer, NewPart, Rejection, Result, Tx, codec, key};
 
 /// Chunks named by one repair command.
 pub const REPAIR_CHUNKS_MAX: usize = 1000;
+/// Chunks that are sought in the repair queue one by one: for more, a scan in each group is cheaper.
+const SOUGHT_MAX: usize = 4096;
 
 pub(super) fn init_site(
     tx: &mut Tx<'_>,
@@ -128,7 +132,7 @@ pub(super) fn switch_if_ready(tx: &mut Tx<'_>, group: PlacementGroup) -> Result<
 }
 
 /// Whether one of `nodes` lacks a chunk of the group. Stops at the first: while a node of the target is down the queue
-/// holds all that is written, and one command may ask for each of thousands of chunks (I7).
+/// holds all that is written, and one command may ask for each of a thousand blobs (I7).
 fn any_lacks(tx: &Tx<'_>, group: PlacementGroup, nodes: &[NodeId]) -> Result<bool> {
     let (prefix, mut lacks) = (key::repairs(group), Ok(false));
     tx.scan(&prefix, &prefix_end(&prefix), &mut |_, value| {
@@ -295,29 +299,51 @@ fn put_repair(tx: &mut Tx<'_>, row_key: Bytes, row: &RepairRow) -> Result<()> {
     }
 }
 
-/// Drops the repair rows of an attempt that nobody needs any more.
-pub(super) fn cancel_repair(
-    tx: &mut Tx<'_>,
-    blob: BlobId,
-    part: PartNumber,
-    attempt: Attempt,
-    chunks: u32,
-) -> Result<()> {
+/// Drops the repair rows of parts that nobody needs any more.
+pub(super) fn cancel_repair(tx: &mut Tx<'_>, blob: BlobId, parts: &[(PartNumber, PartRow)]) -> Result<()> {
     let clock: ClockRow = tx.get(&key::clock())?.unwrap_or_default();
     if clock.chunks_short == 0 {
         return Ok(());
     }
-    for sequence in 0..chunks {
-        let chunk = ChunkId { blob, part, attempt, sequence };
-        let row_key = key::repair(chunk);
-        if tx.has(&row_key)? {
-            tx.delete(row_key);
-            count_short(tx, -1)?;
-            // It may have been the last that a move waited for, and nobody else will look (O3).
-            switch_if_ready(tx, chunk.placement_group())?;
-        }
+    let mut groups = BTreeSet::new();
+    for chunk in queued(tx, blob, parts)? {
+        tx.delete(key::repair(chunk));
+        count_short(tx, -1)?;
+        groups.insert(chunk.placement_group());
     }
-    Ok(())
+    // It may have been the last that a move waited for, and nobody else will look (O3). Older releases look after each
+    // chunk and write the same (I6): a deletion makes no move less ready, and a switch empties the queue of its group.
+    groups.into_iter().try_for_each(|group| switch_if_ready(tx, group))
+}
+
+/// Those chunks of `parts` that stand in the repair queue. The queue is never walked as a whole: however short, it may
+/// lie among millions of deleted rows.
+fn queued(tx: &Tx<'_>, blob: BlobId, parts: &[(PartNumber, PartRow)]) -> Result<Vec<ChunkId>> {
+    let counts: BTreeMap<(PartNumber, Attempt), u32> =
+        parts.iter().map(|(number, row)| ((*number, row.attempt), removal::chunks_of(row.size))).collect();
+    let chunks = counts.iter().flat_map(|(&(part, attempt), &count)| {
+        (0..count).map(move |sequence| ChunkId { blob, part, attempt, sequence })
+    });
+    let sought: Vec<ChunkId> = chunks.take(SOUGHT_MAX + 1).collect();
+    let mut found = Vec::new();
+    if sought.len() <= SOUGHT_MAX {
+        for chunk in sought {
+            if tx.has(&key::repair(chunk))? {
+                found.push(chunk);
+            }
+        }
+        return Ok(found);
+    }
+    let dies =
+        |chunk: &ChunkId| counts.get(&(chunk.part, chunk.attempt)).is_some_and(|n| chunk.sequence < *n);
+    for group in (0..PlacementGroup::COUNT).map(PlacementGroup) {
+        let prefix = key::repairs_of(group, blob);
+        tx.scan(&prefix, &prefix_end(&prefix), &mut |row_key, _| {
+            found.extend(key::split_repair(row_key).filter(dies));
+            Visit::Continue(())
+        })?;
+    }
+    Ok(found)
 }
 
 fn count_short(tx: &mut Tx<'_>, by: i64) -> Result<()> {

@@ -158,12 +158,9 @@ fn listed_parts(tx: &Tx<'_>, complete: &CompleteUpload) -> Step<(Vec<(PartNumber
 
 /// Frees exactly the parts that the completion did not name (I8).
 fn bury_unlisted(tx: &mut Tx<'_>, upload: BlobId, listed: &[(PartNumber, u64)], now: Now) -> Step<()> {
-    for (number, row) in parts_of(tx, upload)? {
-        if listed.binary_search_by_key(&number, |(n, _)| *n).is_err() {
-            tx.delete(key::part(upload, Some(number)));
-            removal::bury_part(tx, upload, number, row, now)?;
-        }
-    }
+    let mut parts = parts_of(tx, upload)?;
+    parts.retain(|(number, _)| listed.binary_search_by_key(number, |(n, _)| *n).is_err());
+    removal::bury_parts(tx, upload, parts, now)?;
     Ok(())
 }
 
@@ -171,10 +168,8 @@ pub(super) fn abort(tx: &mut Tx<'_>, bucket: BucketId, key: &str, upload: BlobId
     let mut usage = object::usage_of(tx, bucket)?;
     let row_key = key::upload(bucket, key.as_bytes(), upload);
     tx.take::<UploadRow>(row_key)?.ok_or(Rejection::NoSuchUpload)?;
-    for (number, row) in parts_of(tx, upload)? {
-        tx.delete(key::part(upload, Some(number)));
-        removal::bury_part(tx, upload, number, row, now)?;
-    }
+    let parts = parts_of(tx, upload)?;
+    removal::bury_parts(tx, upload, parts, now)?;
     usage.uploads = usage.uploads.saturating_sub(1);
     tx.put(key::usage(bucket), &usage);
     Ok(Answer::Done)

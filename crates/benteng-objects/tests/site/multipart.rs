@@ -1,5 +1,9 @@
 //! Multipart uploads, through whichever node.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+
+use benteng_host::{Batch, Fut, Kv, Task, TaskFailed, Tasks, Visit};
 use benteng_meta::{ChecksumKind, Condition, Rejection, UploadChecksum, ids::*};
 use benteng_objects::*;
 use bytes::Bytes;
@@ -152,4 +156,70 @@ async fn checksums_conditions_copies_and_aborts_of_uploads() {
     let listed = vec![ListedPart { number: PartNumber(1), etag: nothing.etag, checksum: None }];
     objects.complete_upload(&bucket, "empty", empty, listed, None, Condition::default()).await.unwrap();
     assert_eq!(get(&objects, &bucket, "empty").await.unwrap(), Bytes::new());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i7_a_head_reads_no_part_row() {
+    static KV: Mutex<Option<Arc<dyn Kv>>> = Mutex::new(None);
+    let site = Site::adjusted(1, |options| *KV.lock().unwrap() = Some(options.kv.clone())).await;
+    let kv = KV.lock().unwrap().take().unwrap();
+    let objects = site.any().objects();
+    let bucket = objects.create_bucket("data", "ani").await.unwrap();
+    let upload = objects.create_upload(&bucket, "big", "ani", UploadOptions::default()).await.unwrap();
+    let parts = vec![part(&objects, &bucket, upload, 1, &block(1, 100)).await];
+    objects.complete_upload(&bucket, "big", upload, parts, None, Condition::default()).await.unwrap();
+    // Whoever asks for the row fails from now on.
+    let (row, mut batch) = (benteng_meta::key::part(upload, Some(PartNumber(1))), Batch::default());
+    kv.scan(b"s", b"t", &mut |key, _| {
+        if key.ends_with(&row) {
+            batch.delete(key.to_vec());
+        }
+        Visit::Continue(())
+    })
+    .unwrap();
+    kv.write(batch).await.unwrap();
+    assert_eq!(objects.head(&bucket, "big", GetOptions::default()).await.unwrap().size, 100);
+    let got = get(&objects, &bucket, "big").await;
+    assert!(matches!(got, Err(Error::State(_))), "{got:?}");
+}
+
+/// Completions that [`Counting`] saw leave the node's threads.
+static COMPUTED: AtomicUsize = AtomicUsize::new(0);
+
+struct Counting(Arc<dyn Tasks>);
+
+impl Tasks for Counting {
+    fn spawn(&self, name: &'static str, future: Fut<()>) -> Task {
+        self.0.spawn(name, future)
+    }
+
+    fn blocking(
+        &self,
+        name: &'static str,
+        work: Box<dyn FnOnce() + Send>,
+    ) -> Fut<std::result::Result<(), TaskFailed>> {
+        COMPUTED.fetch_add(usize::from(name == "complete"), Ordering::Relaxed);
+        self.0.blocking(name, work)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn i7_more_than_a_few_parts_are_checked_off_the_nodes_threads() {
+    let site =
+        Site::adjusted(1, |options| options.host.tasks = Arc::new(Counting(options.host.tasks.clone())))
+            .await;
+    let objects = site.any().objects();
+    let bucket = objects.create_bucket("data", "ani").await.unwrap();
+    let upload = objects.create_upload(&bucket, "big", "ani", UploadOptions::default()).await.unwrap();
+    let mut parts = Vec::new();
+    for number in 1..=5 {
+        parts.push(part(&objects, &bucket, upload, number, &block(1, 100)).await);
+    }
+    for (count, computed) in [(4, 0), (5, 1)] {
+        let listed = parts[..count].to_vec();
+        let done = objects.complete_upload(&bucket, "big", upload, listed, None, Condition::default()).await;
+        // Said by `apply`: the check has passed.
+        assert!(matches!(done, Err(Error::Rejected(Rejection::PartTooSmall { .. }))), "{done:?}");
+        assert_eq!(COMPUTED.load(Ordering::Relaxed), computed);
+    }
 }
