@@ -2,6 +2,7 @@
 
 mod auth; // bearer tokens, passwords, access keys
 mod doctor; // checks, each with what to do
+mod leaving; // whether a node may be replaced or removed now
 pub(crate) mod seed; // the administrator of a development site
 mod status; // the object layer's view of the site, as the API shows it
 
@@ -71,6 +72,7 @@ impl Admin for NodeAdmin {
     }
 
     async fn remove_node(&self, node: u64, accept_one_voter: bool) -> Result<NodeRemoved, ApiError> {
+        self.check_vote_is_spare(NodeId(node)).await?;
         // What nobody reaches is not waited for; what it alone holds keeps it in the site nevertheless.
         let lost = !self.objects.reaches(NodeId(node)).await;
         let command = Command::RemoveNode { node: NodeId(node), lost, accept_one_voter };
@@ -116,6 +118,7 @@ impl Admin for NodeAdmin {
                 "a token is valid for 1 to {TOKEN_SECONDS_MAX} seconds"
             )));
         }
+        self.check_replaceable(request.replaces.map(NodeId)).await?;
         let token = format!("btjoin-{}", hex::encode(random_array::<32>(self.host.random.as_ref())));
         let command = Command::CreateJoinToken {
             hash: hash(&token),
@@ -135,15 +138,16 @@ impl Admin for NodeAdmin {
             let text = "the joiner has another root key than this site; copy the site's key file to it first";
             return Err(ApiError::new(StatusCode::CONFLICT, "other_root_key", text));
         }
-        if let Some(replaces) = request.replaces {
-            let token: Option<JoinTokenRow> =
-                query::get(view.as_ref(), &key::join_token(&hash(&request.token)))?;
-            if token.is_some_and(|row| row.replaces != Some(NodeId(replaces))) {
+        if let Some(token) =
+            query::get::<JoinTokenRow>(view.as_ref(), &key::join_token(&hash(&request.token)))?
+        {
+            if let Some(replaces) = request.replaces.filter(|old| token.replaces != Some(NodeId(*old))) {
                 let text = format!(
                     "the token is not for a replacement of node {replaces}; make one: `benteng node add --replace {replaces}`"
                 );
                 return Err(ApiError::new(StatusCode::CONFLICT, "other_token", text));
             }
+            self.check_replaceable(token.replaces).await?;
         }
         let node = node_row(&request)?;
         let name = node.name.clone();

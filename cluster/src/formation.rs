@@ -165,7 +165,18 @@ fn refuse_formed(config: &Config) -> Result<()> {
             found.site
         );
     }
+    // Before a token is spent: a new node would start on another's log, or take its list of peers for a sign of loss (S3).
+    let mut parts = ["raft", "kv", "chunks", "peers"].into_iter().map(|part| config.node.data_dir.join(part));
+    if let Some(left) = parts.find(|part| is_in_use(part)) {
+        bail!("{} is left of an earlier node; move it away, or choose another node.data_dir", left.display());
+    }
     create_private_dir(&config.node.data_dir)
+}
+
+/// Not an empty folder: that may be a disk of its own.
+fn is_in_use(path: &Path) -> bool {
+    let mut names = path.read_dir().into_iter().flatten().flatten().map(|entry| entry.file_name());
+    path.is_file() || names.any(|name| name != "lost+found")
 }
 
 /// Prepares the first node of a new site. The site is formed when the node first starts.

@@ -16,6 +16,17 @@ fn damaged(what: &str) -> Error {
     ))
 }
 
+/// An empty log beside an empty state looks like a new node's. But this one would vote twice, or found its site anew and
+/// take all its chunks for orphans.
+pub(crate) fn check_remembered(log: &LogStore, was_member: bool) -> Result<()> {
+    if was_member && log.vote().is_none() && !planted(Bug::StartUnchecked) {
+        return Err(damaged(
+            "the node has served, but its Raft log is gone (if `raft/` was moved or is not mounted, put it back)",
+        ));
+    }
+    Ok(())
+}
+
 /// What log and state are to each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Checked {

@@ -8,8 +8,12 @@ use benteng_host::planted::{Bug, planted};
 use benteng_host::{Clock, Mono, Wall};
 use benteng_meta::ids::SiteTime;
 
-/// A larger step needs an operator's command.
-const STEP_MAX: i64 = 60_000_000;
+/// A larger difference is told to the operator, microseconds.
+const OFF_MAX: u64 = 60_000_000;
+/// Clocks further off than this are not followed at all: no time zone explains it (decision 0039).
+const FOLLOWED_MAX: u64 = 24 * 3_600_000_000;
+/// No reply of the leader is that old when it is heard.
+const SAMPLE_AGE_MAX: i64 = 2_000_000;
 /// Slewing changes the rate by one part in so many.
 const SLEW: i64 = 20;
 
@@ -46,12 +50,22 @@ impl SiteClock {
         self.lock().sampled
     }
 
-    /// Takes a sample from the leader's reply. Never back: stamps are monotonic.
+    /// Takes a sample from the leader's reply. An estimate that is surely ahead of it is slewed: else this node, once it
+    /// leads, would undo what the leader has made up for.
     pub(crate) fn sample(&self, clock: &dyn Clock, heard: SiteTime) {
         let mut estimate = self.lock();
         let at = clock.now();
-        let own = estimate.time.saturating_add(micros(at.since(estimate.at)));
-        *estimate = Estimate { at, time: own.max(heard.0), sampled: true };
+        let elapsed = micros(at.since(estimate.at));
+        let own = estimate.time.saturating_add(elapsed);
+        estimate.sampled = true;
+        let time = match own.saturating_sub(heard.0) {
+            ..0 => heard.0,
+            // Left alone, as by the leader's own reads: each new estimate drops a part of a microsecond, and all the time
+            // that could have been slewed.
+            0..SAMPLE_AGE_MAX => return,
+            ahead => own - (ahead - SAMPLE_AGE_MAX).min(elapsed / SLEW),
+        };
+        *estimate = Estimate { at, time, sampled: true };
     }
 
     /// The state has got to this stamp. After a start it lies behind the log, whose stamps may be far ahead of what
@@ -67,7 +81,7 @@ impl SiteClock {
 
     /// The leader's turn, about every heartbeat: `clocks` are wall clocks of a majority, just read.
     ///
-    /// Returns the difference that only an operator may step over, if there is one.
+    /// Returns the difference that is left, if it is more than a minute.
     pub(crate) fn slew(&self, clock: &dyn Clock, mut clocks: Vec<Wall>) -> Option<Duration> {
         clocks.sort_unstable();
         let middle = if planted(Bug::FastestClockWins) { 1 } else { 2 };
@@ -81,7 +95,7 @@ impl SiteClock {
         let time = if fresh && off > 0 {
             // The site was off: nobody measured how long. A majority's median is the best there is.
             median
-        } else if off.abs() > STEP_MAX {
+        } else if off.unsigned_abs() > FOLLOWED_MAX {
             own
         } else {
             // Never more than a twentieth of the time that passed, so time neither jumps nor stops.
@@ -89,7 +103,7 @@ impl SiteClock {
         };
         *estimate = Estimate { at, time, sampled: true };
         let left = median.saturating_sub(time).unsigned_abs();
-        (left > STEP_MAX.unsigned_abs()).then(|| Duration::from_micros(left))
+        (left > OFF_MAX).then(|| Duration::from_micros(left))
     }
 }
 
@@ -105,11 +119,12 @@ mod tests {
 
     use super::*;
 
+    /// Nanoseconds, as the real clock has them.
     struct Hand(AtomicU64);
 
     impl Clock for Hand {
         fn now(&self) -> Mono {
-            Mono(Duration::from_micros(self.0.load(Ordering::Relaxed)))
+            Mono(Duration::from_nanos(self.0.load(Ordering::Relaxed)))
         }
         fn wall(&self) -> Wall {
             Wall(0)
@@ -120,7 +135,7 @@ mod tests {
     }
 
     fn after(hand: &Hand, micros: u64) {
-        hand.0.fetch_add(micros, Ordering::Relaxed);
+        hand.0.fetch_add(1000 * micros, Ordering::Relaxed);
     }
 
     #[test]
@@ -139,7 +154,7 @@ mod tests {
         let site = SiteClock::new(&hand, SiteTime(0));
         site.slew(&hand, vec![Wall(0); 3]);
         after(&hand, 1_000_000);
-        let warned = site.slew(&hand, vec![Wall(9_000_000_000); 3]);
+        let warned = site.slew(&hand, vec![Wall(2 * 24 * 3_600_000_000); 3]);
         assert_eq!(site.now(&hand), SiteTime(1_000_000));
         assert!(warned.is_some());
     }
@@ -175,7 +190,38 @@ mod tests {
         assert_eq!(site.now(&hand), SiteTime(3_601_000_000), "an old stamp does not hold time up");
         after(&hand, 1_000_000);
         assert!(site.slew(&hand, vec![Wall(4_000_000); 3]).is_some(), "and the operator hears of it");
-        assert_eq!(site.now(&hand), SiteTime(3_602_000_000));
+        assert_eq!(site.now(&hand), SiteTime(3_601_900_000), "a twentieth of two seconds is made up for");
+    }
+
+    #[test]
+    fn c4_a_leader_that_reads_all_the_time_keeps_time() {
+        let hand = Hand(AtomicU64::new(0));
+        let (site, wall) = (SiteClock::new(&hand, SiteTime(0)), || micros(hand.now().0));
+        for _ in 0..400 {
+            for _ in 0..500 {
+                hand.0.fetch_add(500_500, Ordering::Relaxed);
+                site.sample(&hand, site.now(&hand));
+            }
+            site.slew(&hand, vec![Wall(wall()); 3]);
+        }
+        assert_eq!(site.now(&hand), SiteTime(wall()));
+    }
+
+    /// The machines started with local time in their clocks, and were set right then.
+    #[test]
+    fn c4_eight_hours_are_made_up_for_on_leader_and_follower() {
+        const AHEAD: i64 = 8 * 3_600_000_000;
+        let hand = Hand(AtomicU64::new(0));
+        let [leader, follower] = [(); 2].map(|()| SiteClock::new(&hand, SiteTime(AHEAD)));
+        let wall = || micros(hand.now().0);
+        while wall() < (SLEW + 1) * AHEAD {
+            after(&hand, 5_000_000);
+            leader.slew(&hand, vec![Wall(wall()); 3]);
+            follower.sample(&hand, leader.now(&hand));
+            assert!(follower.now(&hand) >= leader.now(&hand), "its deadlines would pass early");
+        }
+        assert_eq!(leader.now(&hand), SiteTime(wall()));
+        assert!(follower.now(&hand).0 <= wall() + SAMPLE_AGE_MAX);
     }
 
     #[test]

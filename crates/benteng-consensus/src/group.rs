@@ -6,15 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use benteng_host::planted::{Bug, planted};
 use benteng_host::{Fut, Host, Kv, KvView, Mono, Neighbours, Task};
 use benteng_keys::RootKey;
 use benteng_meta::ids::*;
 use benteng_meta::{Answer, Command};
 use benteng_rpc::Rpc;
 use futures::future::BoxFuture;
+use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
-use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::mpsc;
 
 use crate::agreed::Agreed;
@@ -29,6 +28,7 @@ use crate::propose::Waiting;
 use crate::read::{Asker, Reader};
 use crate::rounds::{self, Submission};
 use crate::runtime::Registration;
+use crate::settings::raft_config;
 use crate::snapshot::Sessions;
 use crate::state::State;
 use crate::types::{Address, Types};
@@ -62,6 +62,8 @@ pub struct GroupOptions {
     pub epoch: u64,
     /// A majority is lost for good: this node, reached there, is the only member from now on (S7).
     pub alone: Option<String>,
+    /// Something beside log and state says that this node has applied entries before (S3).
+    pub was_member: bool,
     /// Size of a journal segment in bytes.
     pub segment_bytes: u64,
     /// Recent log entries kept in memory, in bytes.
@@ -93,6 +95,7 @@ impl GroupOptions {
             peers: Vec::new(),
             epoch: 0,
             alone: None,
+            was_member: false,
             segment_bytes: 64 << 20,
             cache_bytes: 32 << 20,
             log_keep: 20_000,
@@ -163,6 +166,8 @@ pub(crate) struct Inner {
     pub(crate) askers: mpsc::Sender<Asker>,
     /// When the last read began that this replica has caught up with.
     pub(crate) current: Mutex<Option<Mono>>,
+    /// When a leader was heard last, or a majority by the leader.
+    pub(crate) contact: Mutex<Mono>,
     /// Which of the other voters is asked for its vote.
     pub(crate) voucher: AtomicUsize,
     pub(crate) members: tokio::sync::Mutex<()>,
@@ -178,31 +183,6 @@ pub(crate) struct Inner {
 #[derive(Clone)]
 pub struct Group {
     pub(crate) inner: Arc<Inner>,
-}
-
-fn raft_config(group: GroupId) -> Result<Arc<Config>> {
-    let config = Config {
-        cluster_name: format!("group-{group}"),
-        heartbeat_interval: 250,
-        heartbeat_min_interval: Some(200),
-        // A follower waits out the leader's lease (the maximum) and then its own timeout: a site
-        // without its leader stands still for 1.8 to 2.4 s, not for 3 to 4.
-        election_timeout_min: 600,
-        election_timeout_max: 1200,
-        enable_pre_vote: Some(true),
-        // A restarted leader that resumes in its old term serves stale reads and may write another
-        // entry under an id that followers already hold (S1).
-        enable_leader_restore: Some(planted(Bug::LeaderRestored)),
-        allow_log_reversion: Some(false),
-        // We flush, snapshot and purge by ourselves (S4).
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: u64::MAX,
-        purge_batch_size: 256,
-        max_payload_entries: 512,
-        api_batch_linger_ms: 0,
-        ..Config::default()
-    };
-    config.validate().map(Arc::new).map_err(|e| Error::Stopped(format!("Raft's configuration: {e}")))
 }
 
 impl Group {
@@ -236,6 +216,7 @@ impl Group {
             epoch,
             sessions: sessions.clone(),
             awaited: awaited.clone(),
+            log: log.clone(),
         };
         let raft = Raft::new(me, raft_config(group)?, network, log.clone(), machine.clone())
             .await
@@ -265,6 +246,7 @@ impl Group {
             readers,
             askers,
             current: Mutex::default(),
+            contact: Mutex::new(host.clock.now()),
             voucher: AtomicUsize::new(0),
             members: tokio::sync::Mutex::default(),
             offers,
@@ -313,7 +295,7 @@ impl Group {
     /// Idempotency id, stamp, deadline and settling (C1, C3) are handled inside.
     ///
     /// `gateway`: the fence of this gateway's life; `None` for commands that no life bounds.
-    /// Errors: `Rejected` as `apply` decided; `Unavailable` (surely not applied) and `Unknown`,
+    /// Errors: `Rejected` as `apply` decided, or beyond 6 MiB; `Unavailable` (surely not applied) and `Unknown`,
     /// both within 5 s.
     /// Cancellation: the command may be applied, once.
     pub fn propose(
@@ -367,7 +349,7 @@ impl Group {
         self.inner.agreed.off(&*self.inner.host.clock)
     }
 
-    /// The leader, if one is known.
+    /// The leader that was heard of last; it may be dead: see [`Group::is_led`].
     pub fn leader(&self) -> Option<NodeId> {
         self.inner.leader()
     }

@@ -13,6 +13,7 @@ mod agreed; // what time it is, as far as a majority of the clocks agrees
 mod alone; // the survivor of a lost majority goes on (S7)
 mod check; // what must hold before Raft may start (S3)
 mod clock; // site time
+mod contact; // who answers, by evidence
 mod damage; // what readers of the state met
 mod error; // why a proposal or a read failed
 mod fetch; // snapshots, pulled from whoever can read them
@@ -37,6 +38,7 @@ mod runtime; // openraft's runtime on the host's seams
 mod scrub; // what is stored, read again
 mod second; // two nodes: an answer needs both disks (S8)
 mod service; // what other nodes ask of this group
+mod settings; // how Raft is set
 mod snapshot; // snapshots that this node hands out
 mod state; // rows, prefixed and sealed
 mod types; // what openraft is instantiated with

@@ -8,10 +8,12 @@ mod cipher; // record keys of `benteng_keys` behind the journal's trait
 #[cfg(debug_assertions)]
 pub(crate) mod fuzz; // records in any order
 mod index; // which entries there are, where, and which are in memory
+mod reader; // entries for the state, and for followers
 mod records; // what the journal's records mean here
 mod scrub; // the log's bytes, read again and mended
 mod store; // openraft's storage traits
 
 pub(crate) use cipher::LogCipher;
+pub(crate) use reader::READ_BYTES;
 pub use scrub::LogScrubbed;
 pub(crate) use store::{LogOpened, LogOptions, LogStore};

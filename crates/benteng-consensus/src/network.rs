@@ -14,6 +14,7 @@ use benteng_rpc::{Inbound, Lane, Reply, Request, Rpc};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
+use openraft::LogIdOptionExt;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
@@ -22,6 +23,7 @@ use openraft::raft::{
 };
 use openraft::type_config::alias::SnapshotOf;
 
+use crate::log::LogStore;
 use crate::machine::SnapshotData;
 use crate::methods;
 use crate::notices::{Awaited, Thinned};
@@ -44,6 +46,7 @@ pub(crate) struct Network {
     pub(crate) epoch: u64,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) awaited: Awaited,
+    pub(crate) log: LogStore,
 }
 
 /// Speaks to one member.
@@ -56,7 +59,10 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Member;
 
     async fn new_client(&mut self, target: NodeId, node: &Address) -> Member {
-        self.rpc.set_peer(target, node.0.clone());
+        // The membership has the address with which it joined; the rows, and so the transport, know where it has moved.
+        if !self.rpc.knows(target) {
+            self.rpc.set_peer(target, node.0.clone());
+        }
         Member { network: self.clone(), target }
     }
 }
@@ -117,6 +123,12 @@ impl Member {
     }
 }
 
+/// Whether `request` stands in the place of an entry that does not read. The session must fail then, or Raft would never
+/// purge that entry.
+fn is_stuck(log: &LogStore, request: &AppendEntriesRequest<Types>) -> bool {
+    request.entries.is_empty() && log.is_given_up(request.prev_log_id.next_index())
+}
+
 /// A replication session: heartbeats as unary calls until the first entry comes, then one stream.
 struct Session<'s, S> {
     member: &'s Member,
@@ -140,7 +152,12 @@ where
             };
             if request.entries.is_empty() {
                 // Dialling a stream for each heartbeat would cost more than the heartbeat.
-                return Some(self.member.append_one(&request, self.deadline).await);
+                let answer = self.member.append_one(&request, self.deadline).await;
+                if is_stuck(&self.member.network.log, &request) && matches!(answer, Ok(Ok(_))) {
+                    let why = std::io::Error::other("its next entry is damaged here; a snapshot follows");
+                    return Some(Err(RPCError::Unreachable(Unreachable::new(&why))));
+                }
+                return Some(answer);
             }
             match self.open(request).await {
                 Ok(stream) => self.stream = Some(stream),
@@ -187,11 +204,11 @@ where
         outbound.send(vec![codec::encode(&WireAppend::from(&first))]).await?;
         let thinned = |input| Thinned::new(input, network.host.clock.clone(), &network.awaited);
         let input = self.input.take().map(thinned);
-        let owed = self.owed.clone();
+        let (owed, log) = (self.owed.clone(), network.log.clone());
         owed.store(1, Ordering::Relaxed);
         let pump = async move {
             if let Some(mut input) = input {
-                while let Some(request) = input.next().await {
+                while let Some(request) = input.next().await.filter(|next| !is_stuck(&log, next)) {
                     owed.fetch_add(1, Ordering::Relaxed);
                     if outbound.send(vec![codec::encode(&WireAppend::from(&request))]).await.is_err() {
                         // The reading side of the stream tells why.
@@ -261,7 +278,8 @@ impl RaftNetworkV2<Types> for Member {
         option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let wire = WireVoteRequest::from(&rpc);
-        let answer: WireVoteResponse = self.ask(methods::VOTE, &wire, option.soft_ttl()).await?;
+        // All the time that Raft gives: a vote takes two syncs (J3).
+        let answer: WireVoteResponse = self.ask(methods::VOTE, &wire, option.hard_ttl()).await?;
         Ok(answer.into())
     }
 

@@ -9,7 +9,7 @@ use benteng_host::{Mono, timeout};
 use benteng_meta::apply::chunks_of;
 use benteng_meta::ids::*;
 use benteng_meta::{Answer, Command, Envelope, NewBody, Outcome, PutObject, Rejection, codec};
-use benteng_rpc::{Lane, Request};
+use benteng_rpc::{FRAME_MAX, Lane, Request};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -17,6 +17,7 @@ use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::group::Inner;
+use crate::log::READ_BYTES;
 use crate::wire::{WireAnswer, WirePropose, WireProposed};
 use crate::{Error, Result, methods, rounds, second};
 
@@ -32,12 +33,18 @@ const DEADLINE: i64 = 3_000_000;
 const BATCHES: usize = 8;
 /// Bytes of one batch.
 const BATCH_BYTES: usize = 1 << 20;
+/// Bytes of one command. An entry that fits no frame would reach no follower, nor would any behind it.
+const COMMAND_BYTES: usize = 6 << 20;
+// Batches end with the command that fills them.
+const _: () = assert!(BATCH_BYTES + COMMAND_BYTES < FRAME_MAX && READ_BYTES + COMMAND_BYTES < FRAME_MAX);
 /// Wait before the next try, while there is no leader.
 const RETRY: Duration = Duration::from_millis(30);
 
 /// A command that waits for its answer.
 pub(crate) struct Waiting {
     envelope: Bytes,
+    /// When its proposer gives up, and settles.
+    until: Mono,
     answer: oneshot::Sender<WireAnswer>,
 }
 
@@ -114,9 +121,10 @@ async fn drive(
     gateway: Option<(NodeId, Incarnation)>,
     started: Mono,
 ) -> Tried {
-    let now = inner.clock.now(&*inner.host.clock);
-    let deadline = SiteTime(now.0.saturating_add(DEADLINE));
-    let envelope = codec::encode(&Envelope { id, stamp: SiteTime(0), deadline, gateway, command });
+    let envelope = encode(id, command, gateway, inner.clock.now(&*inner.host.clock));
+    if let Err(why) = check_fit(&envelope) {
+        return Tried::Done(Err(Rejection::Invalid(why)));
+    }
     let until = started + BOUND;
     let (mut why, mut doubt) = ("no leader is known", None);
     let last = loop {
@@ -125,11 +133,16 @@ async fn drive(
             break Tried::NotDone(why.to_owned());
         }
         let (tx, rx) = oneshot::channel();
-        let waiting = Waiting { envelope: envelope.clone(), answer: tx };
-        if inner.proposals.send(waiting).await.is_err() {
+        let waiting = Waiting { envelope: envelope.clone(), until, answer: tx };
+        let answered = async {
+            // If this node stops, the answer is dropped with the command.
+            let _ = inner.proposals.send(waiting).await;
+            rx.await
+        };
+        if inner.proposals.is_closed() {
             break Tried::NotDone("this node stops".to_owned());
         }
-        match timeout(&*inner.host.clock, left, rx).await {
+        match timeout(&*inner.host.clock, left, answered).await {
             Ok(Ok(WireAnswer::Applied { outcome, .. })) => break Tried::Done(outcome),
             Ok(Ok(WireAnswer::NotLeader(_))) => why = "no leader takes commands",
             Ok(Ok(WireAnswer::Unknown(why))) if planted(Bug::LostWithItsLeader) => break Tried::Unknown(why),
@@ -140,6 +153,19 @@ async fn drive(
         benteng_host::sleep(&*inner.host.clock, RETRY).await;
     };
     last.after(doubt)
+}
+
+fn encode(id: CommandId, command: Command, gateway: Option<(NodeId, Incarnation)>, now: SiteTime) -> Bytes {
+    let deadline = SiteTime(now.0.saturating_add(DEADLINE));
+    codec::encode(&Envelope { id, stamp: SiteTime(0), deadline, gateway, command })
+}
+
+/// Errors: the command is too large for the log; in words for the client.
+pub(crate) fn check_fit(envelope: &[u8]) -> std::result::Result<(), String> {
+    if envelope.len() <= COMMAND_BYTES || planted(Bug::EntryFitsNoFrame) {
+        return Ok(());
+    }
+    Err(format!("the change has {} bytes, and may have {COMMAND_BYTES}; make it in several", envelope.len()))
 }
 
 /// Finds out what became of a command, or makes sure that it never happens (C3).
@@ -190,15 +216,17 @@ pub(crate) async fn run(inner: Weak<Inner>, mut queue: mpsc::Receiver<Waiting>) 
             }
         };
         let Some(first) = next else { return };
-        let batch = gather(first, &mut queue).await;
         let Some(inner) = inner.upgrade() else { return };
-        batches.push(async move { send(&inner, batch).await });
+        let batch = gather(first, &mut queue, inner.host.clock.now()).await;
+        if !batch.is_empty() {
+            batches.push(async move { send(&inner, batch).await });
+        }
     }
 }
 
 /// Drains the queue, lets other tasks add to it three times, and drains again: larger batches
 /// cost fewer syncs, and nobody waits for a timer.
-async fn gather(first: Waiting, queue: &mut mpsc::Receiver<Waiting>) -> Vec<Waiting> {
+async fn gather(first: Waiting, queue: &mut mpsc::Receiver<Waiting>, now: Mono) -> Vec<Waiting> {
     let mut bytes = first.envelope.len();
     let mut batch = vec![first];
     for _ in 0..3 {
@@ -214,6 +242,8 @@ async fn gather(first: Waiting, queue: &mut mpsc::Receiver<Waiting>) -> Vec<Wait
         bytes += more.envelope.len();
         batch.push(more);
     }
+    // What is late would be replicated only to be refused, and make those behind it late, too.
+    batch.retain(|waiting| now < waiting.until);
     batch
 }
 
@@ -231,18 +261,31 @@ async fn send(inner: &Arc<Inner>, batch: Vec<Waiting>) {
     }
 }
 
+/// One try at `leader`, whom this node's Raft need not know; `now` is site time there.
+pub(crate) async fn once(inner: &Inner, leader: NodeId, command: Command, now: SiteTime) -> Result<()> {
+    let id = CommandId::from_random(inner.command_ids.draw(&*inner.host.random));
+    match call(inner, leader, vec![encode(id, command, None, now)]).await.pop() {
+        Some(WireAnswer::Applied { outcome, .. }) => Ok(outcome.map(drop)?),
+        other => Err(Error::Unknown { why: format!("node {leader} answered {other:?}") }),
+    }
+}
+
 async fn forward(inner: &Inner, leader: NodeId, envelopes: Vec<Bytes>) -> Vec<WireAnswer> {
+    let count = envelopes.len();
+    futures::select_biased! {
+        answers = call(inner, leader, envelopes).fuse() => answers,
+        // One that has lost its power, or hangs, says nothing.
+        why = deposed(inner, leader).fuse() => vec![WireAnswer::Unknown(why); count],
+    }
+}
+
+async fn call(inner: &Inner, leader: NodeId, envelopes: Vec<Bytes>) -> Vec<WireAnswer> {
     let count = envelopes.len();
     let body = codec::encode(&WirePropose { envelopes });
     let request =
         Request { method: methods::PROPOSE, group: inner.group, epoch: inner.epoch, parts: vec![body] };
     let all = |answer: WireAnswer| vec![answer; count];
-    let answered = futures::select_biased! {
-        answered = inner.rpc.call(leader, Lane::Unary, request, BOUND).fuse() => answered,
-        // One that has lost its power, or hangs, says nothing.
-        why = deposed(inner, leader).fuse() => return all(WireAnswer::Unknown(why)),
-    };
-    match answered {
+    match inner.rpc.call(leader, Lane::Unary, request, BOUND).await {
         Ok(reply) => {
             let body = reply.parts.first().map(|part| &part[..]).unwrap_or_default();
             match codec::decode::<WireProposed>(body) {
@@ -312,6 +355,22 @@ async fn submit_all(inner: &Inner, envelopes: Vec<Bytes>, count: usize) -> Vec<W
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn i7_what_was_given_up_is_not_sent() {
+        let now = Mono(BOUND);
+        let waiting = |text: &'static str, until| Waiting {
+            envelope: text.into(),
+            until,
+            answer: oneshot::channel().0,
+        };
+        let (proposals, mut queue) = mpsc::channel(2);
+        for more in [waiting("wanted", now + RETRY), waiting("given up", now)] {
+            assert!(proposals.try_send(more).is_ok());
+        }
+        let batch = gather(waiting("given up", now), &mut queue, now).await;
+        assert_eq!(batch.into_iter().map(|one| one.envelope).collect::<Vec<_>>(), ["wanted"]);
+    }
 
     #[test]
     fn c3_a_full_leader_cannot_refuse_what_its_predecessor_may_have_taken() {

@@ -145,7 +145,7 @@ async fn round(inner: &Inner) -> std::result::Result<u64, String> {
     Err(why)
 }
 
-async fn ask_leader(inner: &Inner, leader: NodeId) -> std::result::Result<WireReadIndex, String> {
+pub(crate) async fn ask_leader(inner: &Inner, leader: NodeId) -> std::result::Result<WireReadIndex, String> {
     ask(inner, leader, methods::READ_INDEX, own_vote(inner), ASK).await
 }
 

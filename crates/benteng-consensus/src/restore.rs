@@ -9,7 +9,7 @@ use benteng_keys::RecordKeys;
 use benteng_meta::{NodeRow, key, query};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 
-use crate::check::{Checked, check};
+use crate::check::{Checked, check, check_remembered};
 use crate::damage::Damage;
 use crate::group::GroupOptions;
 use crate::log::{LogCipher, LogOpened, LogOptions, LogStore};
@@ -36,6 +36,7 @@ pub(crate) async fn log(options: &GroupOptions) -> Result<(LogStore, LogOpened)>
 ///
 /// Errors: `Stopped` with what to do; `State`.
 pub(crate) async fn state(options: &GroupOptions, log: &mut LogStore, opened: &LogOpened) -> Result<State> {
+    check_remembered(log, options.was_member)?;
     let damage = Damage::default();
     let state = match open(options, damage.clone()).await {
         Err(e) if damage.is_met() => return Err(mend::at_start(options, log, None, &e.to_string()).await),

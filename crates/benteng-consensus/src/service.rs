@@ -108,6 +108,7 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
             let wire: WirePropose = body(request)?;
             // What does not decode here would stop every replica in apply (C5).
             for envelope in &wire.envelopes {
+                propose::check_fit(envelope).map_err(malformed)?;
                 codec::decode::<benteng_meta::Envelope>(envelope).map_err(|e| malformed(e.to_string()))?;
             }
             let answers = propose::submit(inner, wire.envelopes).await;
@@ -158,7 +159,15 @@ async fn append(inner: &Inner, wire: WireAppend) -> Answered {
         }
         answer => answer.into_stream_result(prev, last),
     };
-    Ok(codec::encode(&WireAppended::from(&result)))
+    Ok(appended(inner, &result))
+}
+
+/// The answer to a leader's entries or heartbeat.
+fn appended(inner: &Inner, result: &StreamAppendResult<Types>) -> Bytes {
+    if result.is_ok() {
+        inner.note_contact();
+    }
+    codec::encode(&WireAppended::from(result))
 }
 
 /// One replication stream: requests in, answers out, in order.
@@ -172,7 +181,7 @@ async fn replicate(inner: &Inner, inbound: Inbound, outbound: Outbound) {
     let mut answers = Box::pin(inner.raft.stream_append(requests.boxed()));
     while let Some(answer) = answers.next().await {
         let Ok(result) = answer else { return };
-        if outbound.send(vec![codec::encode(&WireAppended::from(&result))]).await.is_err() {
+        if outbound.send(vec![appended(inner, &result)]).await.is_err() {
             return;
         }
     }

@@ -77,7 +77,7 @@ fn report(group: &Inner) {
     // One number: the term in which this node leads, 0 if it does not.
     let leads = metrics.current_leader == Some(group.me);
     gauge("benteng_raft_leads_in_term", if leads { metrics.current_term } else { 0 });
-    gauge("benteng_raft_knows_leader", u64::from(metrics.current_leader.is_some()));
+    gauge("benteng_raft_knows_leader", u64::from(group.is_led()));
     gauge("benteng_raft_last_log_index", last);
     gauge("benteng_raft_applied_log_index", applied);
     gauge("benteng_raft_purged_log_index", metrics.purged.map_or(0, |id| id.index));
@@ -146,6 +146,7 @@ pub(crate) async fn keep_time(inner: Weak<Inner>) {
             }
             // Without a majority time runs on as it did.
             if clocks.len() * 2 > members.len() {
+                group.note_contact();
                 off = group.clock.slew(&*group.host.clock, clocks);
             }
         }

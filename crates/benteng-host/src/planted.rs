@@ -109,6 +109,20 @@ bugs! {
     RebootCostsAState = "S4",
     /// While one holder of a snapshot is pulled from, the sessions of the others end.
     SessionsLapse = "S6",
+    /// A leader hands over to a node that stores nothing.
+    HandedToTheHung = "O6",
+    /// Writes use up the reserve of a disk that every command needs.
+    OnlyAMajorityIsFull = "O6",
+    /// A node that applies nothing goes on renewing its floor.
+    FrozenFloorRenewed = "O5",
+    /// A new holder never copies what lies behind a hundred lost chunks.
+    LossesEndTheFill = "O3",
+    /// A leader that is dead still counts as known.
+    DeadLeaderMourned = "O6",
+    /// A command of any size goes into the log.
+    EntryFitsNoFrame = "C5",
+    /// A leader stops at a rotten entry that only a follower needs.
+    RotEndsTheLeader = "S4",
     /// A transfer of a snapshot ends with the connection on which it was offered.
     TransferBeginsAnew = "S5",
     /// A received snapshot is written over the rows in use.

@@ -67,7 +67,8 @@ impl Error {
     }
 
     /// The same, but that bytes at `offset` which the device does not give are damage: their reader has other copies.
-    pub(crate) fn or_damaged(self, segment: SegmentNo, offset: u64) -> Error {
+    #[must_use]
+    pub fn or_damaged(self, segment: SegmentNo, offset: u64) -> Error {
         match self {
             Error::Io(e) if e.is_unreadable() && !planted(Bug::UnreadableStays) => {
                 Error::damaged(segment, offset, e.to_string())

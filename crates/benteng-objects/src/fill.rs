@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{KvView, rest};
-use benteng_meta::Command;
 use benteng_meta::ids::*;
+use benteng_meta::{Command, query};
 use futures::StreamExt;
 
 use crate::core::Core;
@@ -19,8 +20,8 @@ use crate::{Error, Result, repair};
 const PAGE: usize = 256;
 /// Chunks per batch.
 const BATCH: usize = 32;
-/// Chunks that may be stuck before a round is given up.
-const STUCK_MAX: u64 = 100;
+/// Chunks that may be put off before a round is given up.
+const PUT_OFF_MAX: u64 = 100;
 
 /// Groups that this node is to fill, with the sequence at which their move began.
 fn to_fill(core: &Core, view: &dyn KvView) -> Result<BTreeMap<PlacementGroup, StateSeq>> {
@@ -52,19 +53,19 @@ pub(crate) async fn round(core: &Core) -> Result<bool> {
         // Every row that was committed before the moves began is in each of these views, unless it
         // died since; what is committed later counts its copies against the target by itself (O2).
         for batch in page(core, &groups, &mut cursor).await?.chunks(BATCH) {
-            let (copied, stuck) = fill_batch(core, batch.to_vec()).await;
+            let stuck = fill_batch(core, batch.to_vec(), &mut sum).await;
             // Nothing waits for a chunk that is here already.
             tokio::task::yield_now().await;
-            sum.copied += copied;
-            sum.stuck += stuck.len() as u64;
             if !stuck.is_empty() {
                 // What no peer could give must stand in the repair queue before the switch is possible (O3). Not by way
                 // of the findings: another loop may have taken it from there, and still be on its way.
                 core.group.propose(Command::FoundMissing { node: core.me, chunks: stuck }, None).await?;
             }
-            if sum.stuck > STUCK_MAX && sum.stuck > sum.copied {
-                // The peers are away, most likely: later.
-                tracing::warn!(chunks = sum.stuck, "filling waits: no peer has these chunks now");
+            if sum.put_off > PUT_OFF_MAX && sum.put_off > sum.copied {
+                tracing::warn!(
+                    chunks = sum.put_off,
+                    "filling waits: the holders are down, or this disk takes nothing"
+                );
                 return Ok(false);
             }
         }
@@ -109,18 +110,24 @@ async fn lacking(core: &Core, groups: &BTreeMap<PlacementGroup, StateSeq>) -> Re
     Ok(lacking)
 }
 
-/// Chunks that were copied, and that no peer could give.
+/// Chunks of a round.
 #[derive(Clone, Copy, Default)]
 struct Sum {
     copied: u64,
-    stuck: u64,
+    /// Not those that holders who answer have lost: every round would end at them, and never copy what lies behind.
+    put_off: u64,
 }
 
-/// Returns how many chunks were copied, and those that no peer could give, in order.
-async fn fill_batch(core: &Core, batch: Vec<ChunkId>) -> (u64, Vec<ChunkId>) {
+fn is_any_holder_up(core: &Core, chunk: ChunkId) -> Result<bool> {
+    let row = query::placement(&*core.group.local()?, chunk.placement_group())?;
+    Ok(row.current.into_iter().any(|node| core.copies.up(node)))
+}
+
+/// Returns the chunks that are not here in the end, in order.
+async fn fill_batch(core: &Core, batch: Vec<ChunkId>, sum: &mut Sum) -> Vec<ChunkId> {
     let work = |chunk| async move { (chunk, heal(core, chunk, Suspicion::None).await) };
     let mut done = futures::stream::iter(batch).map(work).buffer_unordered(SEATS);
-    let (mut copied, mut stuck) = (0, Vec::new());
+    let mut stuck = Vec::new();
     while let Some((chunk, healed)) = done.next().await {
         match healed {
             Ok(Healed::Copied | Healed::Mended) => {
@@ -131,16 +138,21 @@ async fn fill_batch(core: &Core, batch: Vec<ChunkId>) -> (u64, Vec<ChunkId>) {
                     .to_fill
                     .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
                 metrics::counter!("benteng_objects_chunks_filled_total").increment(1);
-                copied += 1;
+                sum.copied += 1;
             }
             Ok(Healed::Good | Healed::Unwanted) => {}
-            Ok(Healed::Stuck) => stuck.push(chunk),
+            Ok(why @ (Healed::Stuck | Healed::Nowhere)) => {
+                let is_lost = matches!((why, is_any_holder_up(core, chunk)), (Healed::Nowhere, Ok(true)));
+                sum.put_off += u64::from(!is_lost || planted(Bug::LossesEndTheFill));
+                stuck.push(chunk);
+            }
             Err(e) => {
                 tracing::warn!(%chunk, error = %e, "a chunk cannot be filled now");
+                sum.put_off += 1;
                 stuck.push(chunk);
             }
         }
     }
     stuck.sort_unstable();
-    (copied, stuck)
+    stuck
 }

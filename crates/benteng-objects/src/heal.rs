@@ -26,8 +26,10 @@ pub(crate) enum Healed {
     Mended,
     /// Nothing names the chunk any more, or it belongs elsewhere by now.
     Unwanted,
-    /// No peer could give it.
+    /// A peer that may have it has failed.
     Stuck,
+    /// All peers that are up say that they have no good copy.
+    Nowhere,
 }
 
 /// How much is known against the copy here.
@@ -57,6 +59,7 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
         return Ok(Healed::Good);
     }
     let damaged = disk.is_quarantined(chunk)?;
+    let mut in_vain = Healed::Nowhere;
     // Last, its own: the page cache may have what the device has lost, or the device gives it after all.
     for node in sources(core, chunk)?.into_iter().chain(damaged.then_some(core.me)) {
         let began = core.host.clock.now();
@@ -67,6 +70,9 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
                     core.slow_readers.was_late(node, began, core.host.clock.now());
                 }
                 tracing::debug!(%chunk, node = node.0, error = %e, "a peer has no good copy either");
+                if !matches!(e, CopyError::Missing | CopyError::Damaged) {
+                    in_vain = Healed::Stuck;
+                }
                 continue;
             }
         };
@@ -91,7 +97,7 @@ pub(crate) async fn heal(core: &Core, chunk: ChunkId, suspicion: Suspicion) -> R
         }
         return Ok(Healed::Copied);
     }
-    Ok(Healed::Stuck)
+    Ok(in_vain)
 }
 
 /// Makes a damaged copy good that no live row names, and that the repair queue therefore does not take. It may not go

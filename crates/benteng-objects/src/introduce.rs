@@ -25,6 +25,16 @@ pub(crate) fn members(core: &Core) -> Result<Members> {
     Ok(Members::of(query::clock(&*view)?.seq, query::nodes(&*view)?))
 }
 
+/// Who belongs to the site, by the word of one of `nodes` that knows more than this one.
+pub(crate) async fn members_ahead(core: &Core, nodes: Vec<NodeId>) -> Result<Option<Members>> {
+    let seen = query::clock(&*core.group.local()?)?.seq;
+    let others = nodes.into_iter().filter(|node| *node != core.me);
+    let answers = join_all(others.map(|node| core.copies.members(node, DEADLINE))).await;
+    // The newest has the last word: who was removed is in an older one.
+    let newest = answers.into_iter().flatten().max_by_key(|members| members.as_of);
+    Ok(newest.filter(|members| members.as_of > seen))
+}
+
 /// Makes peers of those who were turned away, if a member that knows more than this node vouches for them.
 ///
 /// Errors: the local state cannot be read.
@@ -33,12 +43,8 @@ pub(crate) async fn round(core: &Core, rpc: &Rpc, book: &PeerBook) -> Result<()>
     if strangers.is_empty() || planted(Bug::StrangersStayStrangers) {
         return Ok(());
     }
-    let seen = query::clock(&*core.group.local()?)?.seq;
-    let known = book.nodes().into_iter().filter(|node| *node != core.me && rpc.up(*node));
-    let answers = join_all(known.map(|node| core.copies.members(node, DEADLINE))).await;
-    // The newest has the last word: who was removed is in an older one.
-    let newest = answers.into_iter().flatten().max_by_key(|members| members.as_of);
-    let Some(newest) = newest.filter(|members| members.as_of > seen) else { return Ok(()) };
+    let known = book.nodes().into_iter().filter(|node| rpc.up(*node)).collect();
+    let Some(newest) = members_ahead(core, known).await? else { return Ok(()) };
     let named: BTreeSet<NodeId> =
         strangers.into_iter().filter(|node| newest.rpc.contains_key(node)).collect();
     if !named.is_empty() {

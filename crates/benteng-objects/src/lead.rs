@@ -115,13 +115,15 @@ async fn keep_members(core: &Core, site: &SiteRow, nodes: &BTreeMap<NodeId, Node
     if wanted.voters == now.voters && wanted.learners == now.learners && !halfway {
         return Ok(());
     }
-    if !wanted.voters.contains(&core.me)
-        && let Some(next) = wanted.voters.intersection(&now.voters).find(|node| core.copies.up(**node))
-    {
+    let heirs: Vec<NodeId> =
+        wanted.voters.intersection(&now.voters).copied().filter(|node| core.copies.up(*node)).collect();
+    if !wanted.voters.contains(&core.me) && !heirs.is_empty() {
+        // It keeps its vote until one keeps up: Raft would let it lead on as a learner.
+        let Some(next) = core.group.successor(&heirs).await else { return Ok(()) };
         // Who is to lose its vote leads no more: the next leader takes it away.
         probe("leadership_handed_over");
         tracing::info!(to = next.0, "this node is to lose its vote; it hands leadership over");
-        return Ok(core.group.hand_over(*next).await?);
+        return Ok(core.group.hand_over(next).await?);
     }
     // A removed voter that still holds a seat is not called any more; its address does not matter.
     for node in &wanted.voters {

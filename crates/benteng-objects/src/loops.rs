@@ -55,6 +55,14 @@ async fn supervise(core: Arc<Core>, rpc: Arc<Rpc>, book: PeerBook, own: Own, dir
         })
     };
     running.push(spawn("introductions", introductions));
+    let whereabouts = {
+        let (rpc, book, own) = (rpc.clone(), book.clone(), own.clone());
+        looping(&core, "whereabouts", idle * 4, move |core| {
+            let (rpc, book, own) = (rpc.clone(), book.clone(), own.clone());
+            async move { tend::be_found(&core, &rpc, &book, &own).await.map(|()| Next::Later) }
+        })
+    };
+    running.push(spawn("whereabouts", whereabouts));
     running.push(spawn("tend", {
         let core = core.clone();
         Box::pin(async move {

@@ -170,7 +170,7 @@ impl Node {
         let opened = Store::open(host.clone(), dir.join("chunks"), kv.clone(), options.store_options).await;
         let store_id = opening::store_id(&opened)?;
         let router = Arc::new(Router::default());
-        let rpc = Rpc::new(host.clone(), me, secure.clone(), router.clone(), options.rpc_limits);
+        let rpc = Rpc::new(host.clone(), me, secure, router.clone(), options.rpc_limits);
         let book = PeerBook::open(&host, &dir, &rpc, peers).await;
         let listening = rpc.listen(&rpc_listen).await;
         let server = listening.map_err(|e| failed("the node's RPC address cannot be bound", &e))?;
@@ -180,10 +180,11 @@ impl Node {
         let keys = Keys::new(&root);
         let mut group = GroupOptions::new(host.clone(), dir.join("raft"), kv, root, store_id, rpc.clone());
         group.peers = book.nodes();
+        group.was_member = PeerBook::is_kept(&host, &dir).await;
         group.epoch = options.epoch;
         let (store, group) = opening::with_group(opened, (options.group_options)(group)).await?;
         let store = Arc::new(store);
-        if let Err(e) = elsewhere::look(&host, &group, me, &doors.rpc, &*secure).await {
+        if let Err(e) = elsewhere::look(&rpc, &group, &doors.rpc).await {
             group.stop().await;
             return Err(e);
         }
@@ -332,10 +333,10 @@ impl Node {
             return Err(Error::Unavailable { why: hangs(self.me(), waited.as_secs()) });
         }
         self.core.gateway.origin()?;
-        match self.core.group.leader() {
-            Some(_) => Ok(()),
-            None => Err(Error::Unavailable { why: "no leader is known".to_owned() }),
+        if !self.core.group.is_led() {
+            return Err(Error::Unavailable { why: "no leader is known".to_owned() });
         }
+        Ok(())
     }
 
     /// Why this process must end although nothing has failed: another one runs as this node.

@@ -49,6 +49,8 @@ impl PeerBook {
         rpc: &Rpc,
         mut bootstrap: BTreeMap<NodeId, String>,
     ) -> PeerBook {
+        // So the first rows differ from it, and are written.
+        bootstrap.remove(&rpc.me());
         match load(host, dir).await {
             Ok(kept) => bootstrap.extend(kept),
             Err(why) => tracing::warn!(why, "the list of peers is not readable; it is written again"),
@@ -58,6 +60,11 @@ impl PeerBook {
         }
         let book = Book { known: bootstrap, vouched: None };
         PeerBook { host: host.clone(), dir: dir.to_owned(), book: Mutex::new(book) }
+    }
+
+    /// Whether an earlier life has kept one in `dir`: then it has applied rows (S3).
+    pub(crate) async fn is_kept(host: &Host, dir: &Path) -> bool {
+        host.disk.open(&dir.join(FILE), Open::Read).await.is_ok()
     }
 
     /// The nodes in it.

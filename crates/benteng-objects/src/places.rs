@@ -38,6 +38,7 @@ impl Places {
             let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
             if let (Some(changed), Some((at, rows))) = (changed, known.as_ref())
                 && changed == *at
+                && !has_switched(view, rows)?
             {
                 return Ok(rows.clone());
             }
@@ -71,6 +72,19 @@ impl Places {
         }
         Ok(moves)
     }
+}
+
+/// Whether a move of `rows` has ended that waited for repairs alone. A table's commit that buries the last of them ends it,
+/// and does not say so; if it did, its rows would differ from an older release's (I6).
+fn has_switched(view: &dyn KvView, rows: &Rows) -> Result<bool> {
+    for (group, row) in rows.iter() {
+        let has_all = |node: &NodeId| row.current.contains(node) || row.filled.contains(node);
+        let waits = row.target.as_ref().is_some_and(|target| target.iter().all(has_all));
+        if waits && query::placement(view, *group)? != *row {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 #[cfg(test)]
@@ -137,6 +151,21 @@ mod tests {
         state.rows.remove(&key::placements_changed());
         assert_eq!((holder(&state), holder(&state)), (2, 2));
         assert_eq!(state.scans.load(Ordering::Relaxed), 4);
+    }
+
+    #[test]
+    fn o3_a_move_that_ends_without_a_word_is_seen() {
+        let (places, mut state) = (Places::default(), State::default());
+        state.hold(1, 40);
+        let waits = PlacementRow {
+            target: Some(vec![NodeId(2)]),
+            filled: vec![NodeId(2)],
+            ..PlacementRow::default()
+        };
+        state.rows.insert(key::placement(PlacementGroup(3)), codec::encode(&waits));
+        assert_eq!(places.of(&state).expect("readable")[0].1, waits);
+        state.hold(2, 40);
+        assert_eq!(places.of(&state).expect("readable")[0].1.target, None);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use benteng_consensus::{Group, GroupOptions};
 use benteng_meta::{Command, query};
 use benteng_rpc::Rpc;
 
+use crate::peers::PeerBook;
 use crate::router::Router;
 use crate::{Error, NodeOptions, Result, opening};
 
@@ -25,9 +26,10 @@ pub async fn recover(options: NodeOptions) -> Result<u64> {
     if doors.rpc.is_empty() {
         doors.rpc = rpc_listen;
     }
+    let was_member = PeerBook::is_kept(&host, &dir).await;
     let group = GroupOptions::new(host, dir.join("raft"), kv, root, store_id, rpc);
     let mut group = (options.group_options)(group);
-    group.alone = Some(doors.rpc);
+    (group.alone, group.was_member) = (Some(doors.rpc), was_member);
     let (store, group) = opening::with_group(opened, group).await?;
     let done = go_on(&group, me).await;
     group.stop().await;

@@ -1,10 +1,10 @@
 //! Removes from this node's disks what is dead, once every reader's floor has passed it (O4, O5,
 //! I8), and says so; the leader forgets the rows when all stores have.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{KvView, Mono, Visit, probe};
+use benteng_host::{KvView, Mono, Visit, compute, probe};
 use benteng_meta::codec;
 use benteng_meta::ids::*;
 use benteng_meta::{Command, DeadBlobRow, DeadPartRow, FloorRow, SiteRow, key, query};
@@ -16,11 +16,15 @@ use crate::{Error, Result};
 /// Dead rows looked at per round, and chunks per removal.
 const PAGE: usize = 200;
 const REMOVE_MAX: usize = 256;
+/// Chunks after which a round ends: the floor is renewed between rounds (O5), and one object may have a million.
+const ROUND_CHUNKS: usize = 4096;
 
 /// What this node has removed and published.
 #[derive(Default)]
 pub(crate) struct Removal {
     done: Mutex<Done>,
+    /// What the last round left over. If it is lost, it is found and removed again.
+    begun: Mutex<Option<Due>>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -46,6 +50,10 @@ impl Removal {
         *self.done.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn set_done(&self, done: Done) {
+        *self.done.lock().unwrap_or_else(PoisonError::into_inner) = done;
+    }
+
     /// One round: remove a page of what may go, then publish if that helps anybody.
     ///
     /// Returns whether there is more to remove. Errors: the disk's, or what proposing gives.
@@ -60,8 +68,10 @@ impl Removal {
         };
         let mut done = self.done();
         done.removed = done.removed.max(row.removed);
-        let (removed, more) = remove_page(core, &*view, &site, done.removed).await?;
+        let (removed, more) = self.remove_page(core, &view, &site, done.removed).await?;
         done.removed = removed;
+        // Whatever becomes of publishing: a replica without room must go on making some.
+        self.set_done(done);
 
         let floor = core.floors.oldest(|| core.group.applied());
         let now = core.host.clock.now();
@@ -70,71 +80,114 @@ impl Removal {
         let moved = floor > row.floor && crate::strays::any_waits(core, &*view, row.floor)?;
         if overdue || moved || waited_for(row.floor, floor)? || waited_for(row.removed, removed)? {
             drop(view);
+            if !planted(Bug::FrozenFloorRenewed) {
+                // The leader would take it from a replica that applies nothing any more, and never void it (O5).
+                drop(core.group.read().await?);
+            }
             let (node, incarnation) = (core.me, origin.incarnation);
             let command = Command::PublishFloor { node, incarnation, floor, removed };
             core.group.propose(command, None).await?;
-            done.published_at = Some(now);
+            self.set_done(Done { published_at: Some(now), ..done });
         }
-        *self.done.lock().unwrap_or_else(PoisonError::into_inner) = done;
         Ok(more)
+    }
+
+    /// Removes what died after `removed` and may go. Returns the new `removed` and whether more waits.
+    async fn remove_page(
+        &self,
+        core: &Core,
+        view: &Arc<dyn KvView>,
+        site: &SiteRow,
+        removed: StateSeq,
+    ) -> Result<(StateSeq, bool)> {
+        let begun = self.begun.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let resumed = begun.is_some();
+        let mut due = match begun {
+            Some(due) => due,
+            None => find_due(core, view, site, removed).await?,
+        };
+        let more = resumed || due.dead.len() >= PAGE;
+        let ids = due.take_round();
+        remove(core, &ids).await?;
+        if due.dead.is_empty() {
+            return Ok((due.passed.max(removed), more));
+        }
+        *self.begun.lock().unwrap_or_else(PoisonError::into_inner) = Some(due);
+        Ok((removed, true))
     }
 }
 
-/// Removes what died after `removed` and may go. Returns the new `removed` and whether more waits.
-async fn remove_page(
-    core: &Core,
-    view: &dyn KvView,
-    site: &SiteRow,
-    removed: StateSeq,
-) -> Result<(StateSeq, bool)> {
+/// What goes next of all that died after `removed`.
+async fn find_due(core: &Core, shared: &Arc<dyn KvView>, site: &SiteRow, removed: StateSeq) -> Result<Due> {
+    let view = &**shared;
     let (mut floor, _) = query::floors(view)?;
     if planted(Bug::FloorsIgnored) {
         floor = query::clock(view)?.seq;
     }
     if floor <= removed {
-        return Ok((removed, false));
+        return Ok(Due { dead: Vec::new(), passed: removed, live: None });
     }
     let disk = core.copies.disk();
     let hurry = disk.fill().used_percent() >= core.limits.removal_hurry_percent;
-    let now = core.group.site_time();
-    let ripe = |at: SiteTime| hurry || at.0.saturating_add(site.removal_delay) <= now.0;
+    let (now, delay) = (core.group.site_time(), site.removal_delay);
+    let ripe = move |at: SiteTime| hurry || at.0.saturating_add(delay) <= now.0;
     // Blobs have no chunks of their own, but their keys are kept as long (O4).
     let upto = match oldest_unripe_blob(view, removed, floor, &ripe)? {
         Some(seq) => StateSeq(seq.0.saturating_sub(1)),
         None => floor,
     };
-    let Due { dead, passed, live } = due(view, removed, upto, &ripe)?;
-    if let Some(Dead { blob, part, attempt, .. }) = live {
+    let page = dead_parts(view, removed, upto, PAGE)?;
+    let due = if page.len() < PAGE {
+        due(view, page, removed, upto, &ripe)?
+    } else {
+        // The last command of a full page is read to its end, however far that is (I7).
+        let view = shared.clone();
+        let found = compute(&*core.host.tasks, "due", move || due(&*view, page, removed, upto, &ripe)).await;
+        found.map_err(|e| Error::Unavailable { why: e.to_string() })??
+    };
+    if let Some(Dead { blob, part, attempt, .. }) = due.live {
         // I8: a dead mark on a live attempt. Nothing is removed behind it until a person has looked.
         probe("dead_mark_on_live_attempt");
         metrics::counter!("benteng_objects_dead_marks_on_live_attempts_total").increment(1);
         tracing::error!(%blob, part = part.0, "I8: a live attempt is marked dead; removal stops here");
         debug_assert!(false, "C2: attempt {:016x} of blob {blob} is live and marked dead", attempt.0);
     }
-    let mut ids = Vec::new();
-    for Dead { blob, part, attempt, chunks, .. } in dead.iter().copied() {
-        ids.extend((0..chunks).map(|sequence| ChunkId { blob, part, attempt, sequence }));
-        if ids.len() >= REMOVE_MAX {
-            remove(core, &std::mem::take(&mut ids)).await?;
-        }
-    }
-    remove(core, &ids).await?;
-    Ok((passed.max(removed), dead.len() >= PAGE))
+    Ok(due)
 }
 
-/// What a round may remove.
+/// What may be removed.
 struct Due {
-    /// All attempts that died up to `passed`.
+    /// All attempts that died up to `passed` and that no round has taken.
     dead: Vec<Dead>,
     passed: StateSeq,
     /// The attempt at which it stops, if a live row names that.
     live: Option<Dead>,
 }
 
-/// About a page of what died within `after..=upto`, as far as it is `ripe`. What one command buried goes together, even
+impl Due {
+    /// Takes the chunks of as many attempts as one round removes.
+    fn take_round(&mut self) -> Vec<ChunkId> {
+        let (mut ids, mut taken) = (Vec::new(), 0);
+        while ids.len() < ROUND_CHUNKS {
+            let Some(&Dead { blob, part, attempt, chunks, .. }) = self.dead.get(taken) else { break };
+            ids.extend((0..chunks).map(|sequence| ChunkId { blob, part, attempt, sequence }));
+            taken += 1;
+        }
+        self.dead.drain(..taken);
+        ids
+    }
+}
+
+/// The first `page` of what died within `after..=upto`, as far as it is `ripe`. What one command buried goes together, even
 /// thousands of parts: how far a node has come is said in commands.
-fn due(view: &dyn KvView, after: StateSeq, upto: StateSeq, ripe: &dyn Fn(SiteTime) -> bool) -> Result<Due> {
-    let mut due = Due { dead: dead_parts(view, after, upto, PAGE)?, passed: upto, live: None };
+fn due(
+    view: &dyn KvView,
+    page: Vec<Dead>,
+    after: StateSeq,
+    upto: StateSeq,
+    ripe: &dyn Fn(SiteTime) -> bool,
+) -> Result<Due> {
+    let mut due = Due { dead: page, passed: upto, live: None };
     if let Some(last) = due.dead.get(PAGE - 1).copied().filter(|last| ripe(last.at)) {
         (due.dead, due.passed) = (dead_parts(view, after, last.seq, usize::MAX)?, last.seq);
     }
@@ -337,12 +390,23 @@ mod tests {
             let is_ripe = |at: SiteTime| at.0 <= ripe.cast_signed();
             let (mut passed, mut removed) = (StateSeq(0), 0);
             for _ in 0..=parts.len() {
-                let due = due(&view, passed, StateSeq(9), &is_ripe)?;
+                let page = dead_parts(&view, passed, StateSeq(9), PAGE)?;
+                let due = due(&view, page, passed, StateSeq(9), &is_ripe)?;
                 (passed, removed) = (due.passed, removed + due.dead.len());
             }
             let may_go = (1_u64..).zip(&parts).take_while(|(seq, _)| *seq <= ripe && *seq != live);
             prop_assert_eq!(removed, may_go.map(|(_, parts)| usize::from(*parts)).sum::<usize>());
         }
+    }
+
+    #[test]
+    fn o5_what_one_command_buried_goes_in_several_rounds() {
+        let (view, after, upto) = (buried(&[5000], 9), StateSeq(0), StateSeq(1));
+        let page = dead_parts(&view, after, upto, PAGE).expect("readable");
+        let mut due = due(&view, page, after, upto, &|_| true).expect("readable");
+        let rounds = [due.take_round(), due.take_round()];
+        assert_eq!((rounds[0].len(), due.dead.len()), (ROUND_CHUNKS, 0));
+        assert!(rounds.iter().flatten().map(|chunk| chunk.part.0).eq(1..=5000_u16));
     }
 
     #[test]

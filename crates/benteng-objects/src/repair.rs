@@ -66,7 +66,7 @@ impl Repair {
         let mut done: Vec<ChunkId> = Vec::new();
         for (chunk, healed) in healed {
             match healed {
-                Healed::Stuck => {
+                Healed::Stuck | Healed::Nowhere => {
                     core.progress.repair_stuck.fetch_add(1, Ordering::Relaxed);
                 }
                 Healed::Unwanted => {}

@@ -1,11 +1,13 @@
 //! Room on the disks (O6): a node under its reserve gives leadership up and does not stand while others can;
-//! where a majority is, the leader takes only deletes and maintenance. All of it returns by itself. The last
+//! where no quorum has room, the leader takes only deletes and maintenance. All of it returns by itself. The last
 //! reserve is the ballast: a file that gives its room to journal and state when nothing else is left.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use benteng_consensus::GroupStatus;
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{Host, Mono, Open, probe, sleep};
 use benteng_meta::ids::NodeId;
 
@@ -16,7 +18,7 @@ const EVERY: u32 = 4;
 /// How long another node may take to say how its disk is.
 const ASK: Duration = Duration::from_secs(1);
 /// Without a leader for so long even a node without room stands: deletes need a leader, too.
-const LEADERLESS: Duration = Duration::from_secs(10);
+const LEADERLESS: Duration = Duration::from_secs(4);
 const BALLAST: &str = "ballast";
 /// Bytes of the ballast.
 const BALLAST_BYTES: u64 = 32 << 20;
@@ -26,7 +28,7 @@ const BALLAST_RESUME: u64 = 100;
 
 /// Watches for ever.
 pub(crate) async fn run(core: Arc<Core>, dir: PathBuf) {
-    let mut seen = core.host.clock.now();
+    let mut leaderless = None;
     let mut said = false;
     loop {
         sleep(&*core.host.clock, core.limits.idle * EVERY).await;
@@ -45,50 +47,71 @@ pub(crate) async fn run(core: Arc<Core>, dir: PathBuf) {
             }
         }
         metrics::gauge!("benteng_disk_under_reserve").set(if full { 1.0 } else { 0.0 });
-        seen = stand(&core, full, seen);
+        leaderless = stand(&core, full, leaderless);
         if core.group.is_leader() {
             lead(&core, full).await;
         } else {
             // Should it be elected: until it has asked the others it takes what it has room for itself.
             core.group.set_full(full);
+            metrics::gauge!("benteng_site_takes_only_deletes").set(0.0);
         }
         ballast(&core.host, &dir, core.copies.disk().fill().free, core.copies.disk().fill().total).await;
     }
 }
 
-/// Whether this node stands for election. Returns when a leader was seen last.
-fn stand(core: &Core, full: bool, seen: Mono) -> Mono {
+/// Whether this node stands for election. Returns since when it has had no leader.
+fn stand(core: &Core, full: bool, since: Option<Mono>) -> Option<Mono> {
     let now = core.host.clock.now();
-    let led = core.group.leader().is_some();
-    let leaderless = !led && now.since(seen) >= LEADERLESS;
-    core.group.set_standing(!full || leaderless);
-    if led { now } else { seen }
+    let since = (!core.group.is_led()).then(|| since.unwrap_or(now));
+    core.group.set_standing(!full || since.is_some_and(|since| now.since(since) >= LEADERLESS));
+    since
 }
 
-/// The leader's part: hand over if another voter has room, and take what needs none if a majority has none.
+/// The leader's part: hand over if another voter has room, and take only what needs none if every command must go to a
+/// full disk.
 async fn lead(core: &Core, full: bool) {
-    let voters = core.group.status().voters;
-    let others = voters.iter().copied().filter(|node| *node != core.me);
-    let report = |node| async move { core.copies.report(node, ASK).await.ok().map(|(report, _)| report) };
-    let asked = others.map(|node| async move { (node, report(node).await) });
-    let reports = futures::future::join_all(asked).await;
-    // Who does not answer is not known to be full.
-    let without =
-        reports.iter().filter(|(_, report)| report.as_ref().is_some_and(|report| report.under_reserve));
-    let without = without.count() + usize::from(full);
-    let majority = without * 2 > voters.len();
-    if majority {
+    let GroupStatus { voters, learners, .. } = core.group.status();
+    let members = voters.union(&learners).copied().filter(|node| *node != core.me);
+    // Beside one voter, the learners acknowledge, too (S8).
+    let others = members.filter(|node| voters.len() == 1 || voters.contains(node));
+    let ask = |node| async move { (node, room_of(core, node).await) };
+    let mut rooms = futures::future::join_all(others.map(ask)).await;
+    rooms.push((core.me, if full { Room::None } else { Room::Enough }));
+    let count = |room| rooms.iter().filter(|(_, its)| *its == room).count();
+    let only_deletes = if planted(Bug::OnlyAMajorityIsFull) {
+        2 * count(Room::None) > rooms.len()
+    } else {
+        let needs_a_full_one = 2 * (count(Room::Enough) + count(Room::Untold)) <= rooms.len();
+        (count(Room::None) > 0 && needs_a_full_one) || (full && voters.len() == 1)
+    };
+    if only_deletes {
         probe("only_deletes_are_taken");
     }
-    metrics::gauge!("benteng_site_takes_only_deletes").set(if majority { 1.0 } else { 0.0 });
-    core.group.set_full(majority);
-    if !full {
-        return;
-    }
-    let with_room = |report: &crate::Report| !report.under_reserve;
-    let next = reports.into_iter().find_map(|(node, report)| report.filter(with_room).map(|_| node));
-    if let Some(next) = next {
+    metrics::gauge!("benteng_site_takes_only_deletes").set(if only_deletes { 1.0 } else { 0.0 });
+    core.group.set_full(only_deletes);
+    let heirs = rooms.iter().filter(|(node, room)| full && *room == Room::Enough && voters.contains(node));
+    let heirs: Vec<NodeId> = heirs.map(|(node, _)| *node).collect();
+    if let Some(next) = core.group.successor(&heirs).await {
         hand_over(core, next).await;
+    }
+}
+
+/// What the leader knows of a member's disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Room {
+    Enough,
+    None,
+    /// It was slow to say.
+    Untold,
+    Down,
+}
+
+async fn room_of(core: &Core, node: NodeId) -> Room {
+    match core.copies.report(node, ASK).await {
+        Ok((report, _)) if report.under_reserve => Room::None,
+        Ok(_) => Room::Enough,
+        Err(_) if core.copies.up(node) => Room::Untold,
+        Err(_) => Room::Down,
     }
 }
 

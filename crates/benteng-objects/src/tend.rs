@@ -7,10 +7,10 @@ use benteng_meta::ids::*;
 use benteng_meta::{Command, Doors, NodeState, query};
 use benteng_rpc::Rpc;
 
-use crate::Result;
 use crate::core::Core;
 use crate::peers::PeerBook;
 use crate::wire::Members;
+use crate::{Result, elsewhere, introduce};
 
 /// What this node says of itself.
 pub(crate) struct Own {
@@ -18,6 +18,12 @@ pub(crate) struct Own {
     pub(crate) doors: Doors,
     /// Its disks.
     pub(crate) store: StoreId,
+}
+
+impl Own {
+    fn update(&self, node: NodeId) -> Command {
+        Command::UpdateNode { node, doors: self.doors.clone(), store: self.store }
+    }
 }
 
 /// One round. Returns whether this node is in step with the site.
@@ -39,9 +45,32 @@ pub(crate) async fn round(core: &Core, rpc: &Rpc, book: &PeerBook, own: &Own) ->
         return Ok(false);
     }
     book.follow(rpc, Members::of(as_of, rows)).await;
-    if me.doors != own.doors || me.store != own.store {
-        let command = Command::UpdateNode { node: core.me, doors: own.doors.clone(), store: own.store };
-        core.group.propose(command, None).await?;
+    if me.doors.rpc != own.doors.rpc && !core.group.is_leader() {
+        core.group.announce(own.update(core.me), &members(core, book)).await?;
+    } else if me.doors != own.doors || me.store != own.store {
+        core.group.propose(own.update(core.me), None).await?;
     }
     core.gateway.tend(&core.group, &core.floors).await
+}
+
+/// Tells the site where this node is, if it waits for its start while the others call it where nobody answers for it. Its own
+/// rows need not know: they may not have been flushed, or it is back from an address that nobody could reach.
+///
+/// Errors: another process answers there; what announcing gives.
+pub(crate) async fn be_found(core: &Core, rpc: &Rpc, book: &PeerBook, own: &Own) -> Result<()> {
+    if core.gateway.origin().is_ok() || core.group.is_led() {
+        return Ok(());
+    }
+    let ahead = introduce::members_ahead(core, members(core, book)).await?;
+    let address = ahead.and_then(|mut ahead| ahead.rpc.remove(&core.me));
+    let Some(address) = address.filter(|address| *address != own.doors.rpc) else { return Ok(()) };
+    elsewhere::look_at(rpc, &address).await?;
+    Ok(core.group.announce(own.update(core.me), &members(core, book)).await?)
+}
+
+/// By rows and log: either may be ahead.
+fn members(core: &Core, book: &PeerBook) -> Vec<NodeId> {
+    let mut members = core.group.status().voters;
+    members.extend(book.nodes());
+    members.into_iter().collect()
 }

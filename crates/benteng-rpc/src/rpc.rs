@@ -61,6 +61,8 @@ pub(crate) struct Core {
     pub(crate) accepted: Mutex<BTreeMap<(NodeId, Lane), Weak<Link>>>,
     /// As [`Rpc::take_strangers`].
     pub(crate) strangers: Mutex<BTreeSet<NodeId>>,
+    /// What [`Rpc::has_twin_at`] says in place of a preface, until this very process has heard it.
+    pub(crate) own_word: Mutex<Option<[u8; PREFACE]>>,
 }
 
 impl Core {
@@ -153,6 +155,7 @@ impl Rpc {
             peers: Peers::default(),
             accepted: Mutex::default(),
             strangers: Mutex::default(),
+            own_word: Mutex::default(),
         };
         Arc::new(Rpc { core: Arc::new(core), me })
     }
@@ -173,6 +176,30 @@ impl Rpc {
     /// effect at once.
     pub fn set_peer(&self, node: NodeId, addr: String) {
         self.core.peers.set(node, addr);
+    }
+
+    /// Whether another process shows this node's certificate at `address` within `deadline`. Not this one: an address may
+    /// have several names. One call at a time.
+    pub async fn has_twin_at(&self, address: &str, deadline: Duration) -> bool {
+        let Core { host, secure, own_word, .. } = &*self.core;
+        let unheard = || own_word.lock().unwrap_or_else(PoisonError::into_inner);
+        let meet = async {
+            let mut stream = secure.connect(host.net.connect(address).await.ok()?, self.me).await.ok()?;
+            let word = benteng_host::random_array(&*host.random);
+            *unheard() = Some(word);
+            stream.write_all(&word).await.ok()?;
+            stream.flush().await.ok()?;
+            stream.read_exact(&mut [0; PREFACE]).await.ok()
+        };
+        *unheard() = None;
+        // However it ends, the word tells who was there.
+        let _ = timeout(&*host.clock, deadline, Box::pin(meet)).await;
+        unheard().take().is_some()
+    }
+
+    /// Whether `node` is a peer.
+    pub fn knows(&self, node: NodeId) -> bool {
+        self.core.peers.get(node).is_some()
     }
 
     /// Forgets a peer and closes the connections with it, in both directions.

@@ -108,6 +108,9 @@ async fn greet(core: &Core, stream: Box<dyn Stream>, from: &str) -> Result<(Box<
     let broken = |why: String| Error::Handshake { peer: format!("node {node} at {from}"), why };
     let mut bytes = [0; PREFACE];
     stream.read_exact(&mut bytes).await.map_err(|e| broken(e.to_string()))?;
+    if core.own_word.lock().unwrap_or_else(PoisonError::into_inner).take_if(|word| *word == bytes).is_some() {
+        return Err(broken("it is this process, which looks at its former address".to_owned()));
+    }
     let lane = read_preface(bytes);
     let answer = match lane {
         None => Welcome::Unknown,

@@ -8,6 +8,7 @@ mod honest; // I: copies, conditions, damage; K: nonces
 mod journal; // J: torn tails, damage, failed syncs, recycling
 mod lake; // L: commits of tables, and files that go
 mod large; // I7: more rows than a task may read in one go
+mod lasting; // two troubles at once that do not pass
 mod limping; // S2, I7: a disk that is slow, or hangs
 mod members; // S8, O2: nodes that come and go, and who acts in their names
 mod mending; // S6: states that rot, on several nodes at once
@@ -66,6 +67,7 @@ pub fn all() -> Vec<Scenario> {
         raft::ALL,
         snapshots::ALL,
         behind::ALL,
+        lasting::ALL,
         limping::ALL,
         commands::ALL,
         objects::ALL,

@@ -30,6 +30,10 @@ pub(crate) struct Rot {
     /// Segments that are damaged and still there.
     segments: BTreeSet<SegmentNo>,
     mended: u64,
+    /// The last entry that was handed to the state.
+    applied: Option<u64>,
+    /// Entries that a follower needed, and that did not read.
+    given_up: BTreeSet<u64>,
 }
 
 impl LogStore {
@@ -59,20 +63,46 @@ impl LogStore {
             Ok(Verified { next: None, .. }) => self.scrub_watermark().await,
             Ok(Verified { bytes, next }) => Ok(LogScrubbed { next, bytes, damaged: false }),
             Err(Error::Damaged { segment, offset, why }) => {
-                let damaged = self.rot().segments.insert(segment);
-                if damaged {
-                    probe("log_damage_found");
-                    tracing::error!(
-                        segment = segment.0,
-                        offset,
-                        why,
-                        "the raft log is damaged; what it holds there is applied and flushed, and purged then"
-                    );
-                }
+                let damaged = self.note_damage(segment, offset, &why);
                 Ok(LogScrubbed { next: Some(Mark::behind(segment.0)), bytes: 0, damaged })
             }
             Err(e) => Err(failed(e)),
         }
+    }
+
+    /// Has `segment` purged. Returns whether its damage is news.
+    pub(super) fn note_damage(&self, segment: SegmentNo, offset: u64, why: &str) -> bool {
+        let is_news = self.rot().segments.insert(segment);
+        if is_news {
+            probe("log_damage_found");
+            tracing::error!(
+                segment = segment.0,
+                offset,
+                why,
+                "the raft log is damaged; what it holds there is applied and flushed, and purged then"
+            );
+        }
+        is_news
+    }
+
+    /// The state has been handed the entries up to `log_index`.
+    pub(super) fn note_applied(&self, log_index: u64) {
+        self.rot().applied = Some(log_index);
+    }
+
+    /// Gives a damaged entry up, if the state has had it: a follower gets a snapshot in its place. An error would stop
+    /// Raft, and the next start would refuse this log, while another node is behind.
+    pub(super) fn give_up(&self, log_index: u64) -> bool {
+        let mut rot = self.rot();
+        let is_spare = Some(log_index) <= rot.applied && !planted(Bug::RotEndsTheLeader);
+        rot.given_up.extend(is_spare.then_some(log_index));
+        is_spare
+    }
+
+    /// Whether the entry was given up, and waits for its purge.
+    pub(crate) fn is_given_up(&self, log_index: u64) -> bool {
+        let noted = self.rot().given_up.contains(&log_index);
+        noted && self.index().slot(log_index).is_some()
     }
 
     async fn scrub_watermark(&self) -> io::Result<LogScrubbed> {

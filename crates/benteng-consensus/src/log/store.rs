@@ -1,16 +1,13 @@
 //! openraft's storage traits over the index and the journal.
 
-use std::fmt::Debug;
 use std::io;
-use std::ops::{Bound, Range, RangeBounds};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
 use benteng_host::{Host, Task, witness};
 use benteng_journal::{Journal, Opened, Options, Pending, Release, Replay, SegmentCipher};
-use futures::{Stream, TryStreamExt, stream};
-use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use tokio::sync::{mpsc, watch};
 use uuid::Uuid;
 
@@ -19,8 +16,6 @@ use super::records::{self, Logged};
 use super::scrub::Rot;
 use crate::types::{Entry, LogId, Types, Vote};
 
-/// Bytes of entries that one read hands to openraft at least, if there are any.
-const READ_BYTES: usize = 1 << 20;
 /// Submits whose completion is waited for; beyond it appends wait.
 const COMPLETIONS: usize = 4096;
 
@@ -221,40 +216,6 @@ impl LogStore {
         };
         self.shared.journal.release(Release::Before(segment)).await.map_err(failed)
     }
-
-    /// The part of `range` that stands in the log.
-    fn held_of(&self, range: &impl RangeBounds<u64>) -> Range<u64> {
-        let start = match range.start_bound() {
-            Bound::Included(n) => *n,
-            Bound::Excluded(n) => n + 1,
-            Bound::Unbounded => self.index().first().unwrap_or(0),
-        };
-        let last = self.index().last().map_or(0, |last| last.index + 1);
-        let end = match range.end_bound() {
-            Bound::Included(n) => n + 1,
-            Bound::Excluded(n) => *n,
-            Bound::Unbounded => u64::MAX,
-        };
-        // What lies before the first entry was purged, or never was: openraft asks for it at times.
-        let first = self.index().first().unwrap_or(last);
-        start.max(first)..end.min(last)
-    }
-
-    async fn read_entry(&self, index: u64) -> io::Result<Option<Entry>> {
-        let (id, place) = {
-            let log = self.index();
-            let Some(slot) = log.slot(index) else { return Ok(None) };
-            if let Some(entry) = &slot.entry {
-                return Ok(Some(Entry::clone(entry)));
-            }
-            let Some(place) = slot.place else {
-                return Err(io::Error::other(format!("entry {index} is neither in memory nor on disk")));
-            };
-            (slot.id, place)
-        };
-        let (_, body) = self.shared.journal.read(place).await.map_err(failed)?;
-        records::read_entry(id, &body).map(Some).map_err(io::Error::other)
-    }
 }
 
 /// A vote as a fact of the checkers': term, whom for, whether a quorum has granted it.
@@ -315,60 +276,6 @@ async fn complete(shared: std::sync::Weak<Shared>, mut receiver: mpsc::Receiver<
             // The journal has stopped; it aborts by itself on what it cannot survive (J6).
             Err(e) => flushed.into_iter().for_each(|flushed| flushed.io_completed(Err(failed(&e)))),
         }
-    }
-}
-
-impl RaftLogReader<Types> for LogStore {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
-        &mut self,
-        range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
-        let mut entries = Vec::new();
-        for index in self.held_of(&range) {
-            let Some(entry) = self.read_entry(index).await? else { break };
-            entries.push(entry);
-        }
-        Ok(entries)
-    }
-
-    /// What is to be applied, piece by piece. Raft's own way reads all of it first, and a node that catches up may have
-    /// gigabytes (I7).
-    async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + Send>(
-        &mut self,
-        range: RB,
-    ) -> impl Stream<Item = io::Result<Entry>> + Send {
-        let Range { start, end } = self.held_of(&range);
-        let pieces = stream::try_unfold((self.clone(), start), move |(mut log, next)| async move {
-            let piece = log.limited_get_log_entries(next, end).await?;
-            match piece.last().map(|last| last.log_id.index) {
-                Some(last) => Ok(Some((stream::iter(piece.into_iter().map(Ok)), (log, last + 1)))),
-                None if next < end => {
-                    Err(failed(format!("entry {next} has left the log before it was applied")))
-                }
-                None => Ok(None),
-            }
-        });
-        pieces.try_flatten()
-    }
-
-    async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
-        Ok(self.index().vote)
-    }
-
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        let mut entries = Vec::new();
-        let mut bytes = 0;
-        for index in start..end {
-            let Some(entry) = self.read_entry(index).await? else { break };
-            if let openraft::EntryPayload::Normal(p) = &entry.payload {
-                bytes += p.envelope.len();
-            }
-            entries.push(entry);
-            if bytes >= READ_BYTES {
-                break;
-            }
-        }
-        Ok(entries)
     }
 }
 

@@ -50,6 +50,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("c4_after_a_quiet_hour", &[], after_a_quiet_hour),
     Scenario::new("c4_two_power_cuts_and_an_hour", &[Bug::TimeBehindLog], two_power_cuts_and_an_hour),
     Scenario::new("c5_a_key_that_no_client_may_write", &[Bug::ApplyAsserts], a_key_that_no_client_may_write),
+    Scenario::new("c5_a_command_that_fits_no_frame", &[Bug::EntryFitsNoFrame], a_command_that_fits_no_frame),
     Scenario::new("i2_a_late_deletion_spares_a_namesake", &[Bug::NamesakeDeleted], a_late_deletion),
 ];
 
@@ -377,6 +378,26 @@ fn two_power_cuts_and_an_hour(stage: &mut Stage) -> Played {
     let off = time_is_off(stage)?;
     if !(3500..=3660).contains(&off) {
         broken!("C4: site time was an hour ahead, and is {off} s ahead after a power cut");
+    }
+    stage.converges()
+}
+
+/// The catalogue's door takes 8 MiB. What is a little smaller than the log's bound travels, and `apply` refuses it.
+fn a_command_that_fits_no_frame(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    for (node, bytes, fits) in [(leader, 8 << 20, false), (one, (6 << 20) - 1000, true)] {
+        let properties = vec![("besar".to_owned(), "x".repeat(bytes))];
+        let said = stage.propose(
+            node,
+            Command::CreateNamespace { name: "ruang".into(), owner: "admin".into(), properties },
+        )?;
+        stage.put(one, "kunci", 100, 500)?;
+        if !said
+            .as_ref()
+            .is_err_and(|why| why.contains(if fits { "properties" } else { "make it in several" }))
+        {
+            broken!("C5: a command of {bytes} bytes was answered {said:?}");
+        }
     }
     stage.converges()
 }

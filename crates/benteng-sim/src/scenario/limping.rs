@@ -7,6 +7,7 @@ use benteng_host::planted::Bug;
 
 use super::Scenario;
 use crate::plan::Plan;
+use crate::site::name;
 use crate::stage::{Played, Stage, broken};
 
 pub(super) const ALL: &[Scenario] = &[
@@ -19,6 +20,8 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i1_a_straggler_stands_in", &[], a_straggler_stands_in).with(coarse),
     Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad, Bug::SlowIsDown], all_disks_are_slow)
         .with(coarse),
+    Scenario::new("s1_slow_disks_elect", &[], slow_disks_elect).with(coarse),
+    Scenario::new("s1_far_nodes_write_and_elect", &[], far_nodes_write_and_elect).with(coarse),
     Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(coarse),
 ];
 
@@ -169,6 +172,31 @@ fn all_disks_are_slow(stage: &mut Stage) -> Played {
         broken!("S2: a leader has resigned that is about as fast as the others");
     }
     Ok(())
+}
+
+/// The slowest syncs that `docs/operations.md` allows.
+fn slow_disks_elect(stage: &mut Stage) -> Played {
+    (1..=3).try_for_each(|node| syncs_take(stage, node, 250))?;
+    outlives_its_leader(stage)
+}
+
+/// And the longest round trip.
+fn far_nodes_write_and_elect(stage: &mut Stage) -> Played {
+    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
+        stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(50));
+    }
+    outlives_its_leader(stage)
+}
+
+fn outlives_its_leader(stage: &mut Stage) -> Played {
+    // Until heartbeats alone keep it in office.
+    stage.ms(3000)?;
+    let (leader, one, other) = stage.followers()?;
+    stage.put_many(one, 0..1, BYTES)?;
+    stage.cut_power(leader);
+    stage.leader()?;
+    stage.put(one, "kunci", 700, BYTES)?;
+    stage.reads(other, "kunci", 700)
 }
 
 /// Found by `tools/nemesis outage`: four chunks shared a sync, however small. So these would take 12.8 s at least.

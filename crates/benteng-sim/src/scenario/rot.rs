@@ -18,6 +18,12 @@ use crate::{Ending, SimDisk};
 pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i4_rot_in_the_log_is_found_and_purged", &[Bug::ScrubBlind], rot_in_the_log)
         .with(scrubbing),
+    Scenario::new(
+        "s4_a_follower_needs_a_rotten_entry",
+        &[Bug::RotEndsTheLeader],
+        a_follower_needs_a_rotten_entry,
+    )
+    .with(unscrubbed),
     Scenario::new("i4_rot_in_the_watermark_is_found_and_mended", &[Bug::ScrubBlind], rot_in_the_watermark)
         .with(scrubbing),
     Scenario::new("i4_rot_beside_the_chunks_is_found_and_mended", &[Bug::ScrubBlind], rot_beside_the_chunks)
@@ -33,6 +39,10 @@ pub(super) const ALL: &[Scenario] = &[
 
 fn scrubbing() -> Plan {
     Plan { scrub: Duration::from_secs(20), log_segment: 128 << 10, ..Plan::calm() }
+}
+
+fn unscrubbed() -> Plan {
+    Plan { scrub: Plan::calm().scrub, ..scrubbing() }
 }
 
 fn alone() -> Plan {
@@ -83,6 +93,32 @@ fn rot_in_the_log(stage: &mut Stage) -> Played {
         write(stage, 1000 + 100 * round)?;
     }
     Ok(())
+}
+
+/// Replication meets it before the scrub does.
+fn a_follower_needs_a_rotten_entry(stage: &mut Stage) -> Played {
+    let (leader, one, other) = stage.followers()?;
+    stage.kill(one);
+    for n in 0..60 {
+        stage.put(leader, "kunci", 700 + n, 7000)?;
+    }
+    // No entry is in memory then.
+    stage.restart(leader)?;
+    stage.restart(other)?;
+    stage.put(other, "kunci", 800, 500)?;
+    let leader = stage.leader()?;
+    let (path, end) = log_segments(stage, leader)?.into_iter().nth(2).ok_or("the log is too short")?;
+    // Twice: one of them is in an entry.
+    for at in [end / 2, end / 2 + 1000] {
+        stage.machine(leader)?.disk.flip(&path, at, 16);
+    }
+    let before = stage.count("snapshot_switched");
+    stage.boot(one)?;
+    stage.reaches("snapshot_switched", before, 30)?;
+    stage.reads(one, "kunci", 800)?;
+    stage.ms(2000)?;
+    stage.restart(leader)?;
+    stage.converges()
 }
 
 /// At the next start the watermark would be damage: the scrub finds it before.
@@ -189,7 +225,7 @@ fn rot_in_a_row(stage: &mut Stage) -> Played {
 }
 
 /// The first chunk of an object, and the nodes that hold it.
-fn chunk_of(stage: &Stage, key: &str) -> Result<(ChunkId, Vec<u64>), String> {
+pub(super) fn chunk_of(stage: &Stage, key: &str) -> Result<(ChunkId, Vec<u64>), String> {
     let view = stage.view(1)?;
     let state = |e: benteng_meta::Error| e.to_string();
     let bucket = query::bucket(&*view, BUCKET).map_err(state)?.ok_or("no bucket")?;
@@ -202,7 +238,7 @@ fn chunk_of(stage: &Stage, key: &str) -> Result<(ChunkId, Vec<u64>), String> {
 }
 
 /// A node's copy goes, and its node does not know why.
-fn take_copy(stage: &mut Stage, node: u64, chunk: ChunkId) -> Played {
+pub(super) fn take_copy(stage: &mut Stage, node: u64, chunk: ChunkId) -> Played {
     stage.watch.robbed.insert(node);
     let store = stage.node(node)?.store().clone();
     stage.run(async move { store.evict(vec![chunk]).await.map_err(|e| e.to_string()) })?

@@ -1,0 +1,120 @@
+"""What an operator may well do: replace or remove the wrong node, move too much aside, give a machine another address."""
+
+import os
+import shutil
+import signal
+import subprocess
+
+import pytest
+from botocore.exceptions import BotoCoreError, ClientError
+from processes import Node, Site, until
+
+BODY = os.urandom(400_000)
+
+
+@pytest.fixture
+def site(binary, tmp_path):
+    with Site(binary, tmp_path) as site:
+        site.found().s3().create_bucket(Bucket="arsip")
+        assert writes(site.nodes["first"], "only")
+        yield site
+
+
+def writes(node, key):
+    try:
+        return node.s3().put_object(Bucket="arsip", Key=key, Body=BODY)
+    except (ClientError, BotoCoreError):
+        return None
+
+
+def serves(node):
+    until(f"a write through {node.name}", lambda: writes(node, "again"), 60)
+    assert node.s3().get_object(Bucket="arsip", Key="only")["Body"].read() == BODY
+
+
+def test_s8_the_only_node_gets_new_hardware(site):
+    assert "node drain 1" in site.run("node", "add", "--replace", "1", code=1)
+    site.grown("second")
+    assert "node drain 1" in site.run("node", "remove", "first", "--accept-one-voter", code=1)
+    site.run("node", "drain", "first")
+    until("the vote moves", lambda: (site.node("first")["role"], site.node("second")["role"]) == ("learner", "leader"))
+    site.run("node", "remove", "first", "--accept-one-voter", via=site.nodes["second"])
+    site.nodes["first"].end()
+    serves(site.nodes["second"])
+
+
+def test_s8_the_wrong_node_is_named_while_another_is_down(site):
+    site.grown("second", "third")
+    first, _, third = site.nodes.values()
+    third.end()
+    assert "only 1 of 3 voters" in site.run("node", "remove", "second", "--accept-one-voter", code=1)
+    assert "node 2 runs" in site.run("node", "add", "--replace", "2", code=1)
+    # And the right one comes back before its replacement does.
+    token = site.json("node", "add", "--replace", "3")["token"]
+    third.start()
+    until("the third node", third.is_ready)
+    site.whole(3)
+    fresh = Node(site, "fresh", site.folder / "fresh")
+    assert "node 3 runs" in site.run("join", "--site", first.url, "--token", token, "--config", str(fresh.file), code=1)
+    serves(first)
+
+
+def test_s3_a_node_without_log_and_state_neither_votes_nor_founds_anew(site):
+    site.grown("second")
+    for node in reversed(site.nodes.values()):
+        node.end(signal.SIGTERM)
+    for node in site.nodes.values():
+        for part in ("raft", "kv"):
+            shutil.move(node.data_dir / part, site.folder / f"{node.name}-{part}")
+        for words in (["server"], ["recover", "--accept-loss"], ["server"]):
+            done = subprocess.run([site.binary, *words, "--config", str(node.file)], capture_output=True, text=True, timeout=60)
+            assert done.returncode == 1 and "Raft log is gone" in done.stderr, done.stderr[-2000:]
+        for part in ("raft", "kv"):
+            shutil.rmtree(node.data_dir / part)
+            shutil.move(site.folder / f"{node.name}-{part}", node.data_dir / part)
+        node.start()
+    serves(site.nodes["second"])
+
+
+@pytest.mark.parametrize("who, how", [("first", signal.SIGKILL), ("second", signal.SIGTERM)])
+def test_a_leader_or_follower_moves_and_is_found_after_elections(site, who, how):
+    """One that was killed has not even its own row."""
+    site.grown("second", "third")
+    old = site.nodes[who]
+    old.end(how)
+    serves(site.nodes["third"])
+    moved = site.nodes[who] = Node(site, who, old.data_dir)
+    moved.start()
+    until("the node at its new address", moved.is_ready, 60)
+    site.whole(3)
+    gone = next(node for node in site.nodes.values() if site.node(node.name)["role"] == "leader")
+    gone.end()
+    for node in site.nodes.values():
+        if node is not gone:
+            serves(node)
+
+
+def test_an_address_that_nobody_reaches_is_taken_back(site):
+    """It still listens at the old one, and must not take itself for a twin there."""
+    site.grown("second", "third")
+    second = site.nodes["second"]
+    second.end(signal.SIGTERM)
+    second.env = {"BENTENG_ADVERTISE__HOST": "127.0.0.2"}
+    second.start()
+    until("the site hears of it", lambda: "127.0.0.2:" in site.run("node", "list", "--output", "json"), 60)
+    second.end()
+    second.env = {}
+    second.start()
+    until("the node at its old address", second.is_ready, 60)
+    serves(second)
+
+
+def test_no_node_begins_on_what_is_left_of_another(site):
+    first = site.nodes["first"]
+    first.end()
+    (first.data_dir / "node.json").unlink()
+    site.env = None
+    for part in ("raft", "kv", "chunks", "peers"):
+        assert f"{part} is left of an earlier node" in site.run("init", "--config", str(first.file), code=1)
+        shutil.move(first.data_dir / part, site.folder / part)
+    site.found()
