@@ -108,14 +108,14 @@ fn install_panic_hook() {
         metrics::counter!("benteng_panics_total").increment(1);
         if opens_with_invariant(message) {
             tracing::error!(
-                message,
+                why = message,
                 at,
                 "broken invariant: the node stops at once; report this with the log before it"
             );
             default(panic);
             std::process::abort();
         }
-        tracing::error!(message, at, "panic");
+        tracing::error!(why = message, at, "panic");
     }));
 }
 

@@ -72,6 +72,7 @@ impl Node {
         privileged: Privileged,
     ) -> Result<Node> {
         crate::observe::install()?;
+        metrics::gauge!("benteng_scrub_period_seconds").set(f64::from(config.scrub.period_days) * 86_400.0);
         let mut host = real::host();
         if config.node.direct_io {
             host.disk = Arc::new(real::RealDisk::direct());

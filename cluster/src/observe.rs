@@ -1,7 +1,7 @@
 //! Metrics of the process, in the text format of Prometheus.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
@@ -16,10 +16,11 @@ const BYTES: &[f64] =
     &[256.0, 1024.0, 8192.0, 65_536.0, 1_048_576.0, 4_194_304.0, 67_108_864.0, 1_073_741_824.0];
 /// Samples of histograms stay in memory until they are summed up: so often, also while nobody asks for metrics.
 const UPKEEP: Duration = Duration::from_secs(5);
-/// Counters of which one event raises an alert. They are there from the start: `increase` does not see a series that
-/// begins at 1 (Prometheus, "Instrumentation", "Avoid missing metrics").
-const ALARMS: [&str; 7] = [
+/// Counters of which one event, or one burst, raises an alert. They are there from the start: `increase` does not see a
+/// series that begins at 1 (Prometheus, "Instrumentation", "Avoid missing metrics").
+const ALARMS: [&str; 8] = [
     "benteng_panics_total",
+    "benteng_http_logins_refused_total",
     "benteng_kv_merged_damaged_total",
     "benteng_objects_copies_not_authentic_total",
     "benteng_objects_dead_marks_on_live_attempts_total",
@@ -53,6 +54,14 @@ pub(crate) fn install() -> Result<()> {
     for name in ALARMS {
         metrics::counter!(name).increment(0);
     }
+    // So are wrong passwords and keys, under the labels that their doors give them.
+    for code in ["28P01", "28000"] {
+        metrics::counter!("benteng_sql_logins_refused_total", "sqlstate" => code).increment(0);
+    }
+    metrics::counter!("benteng_s3_requests_total", "operation" => "Unsupported", "status" => "403")
+        .increment(0);
+    // No counter outlives an abort: that this changes is all that a scrape sees of one.
+    metrics::gauge!("benteng_process_start_time_seconds").set(UNIX_EPOCH.elapsed().unwrap_or_default());
     Ok(())
 }
 
@@ -65,6 +74,8 @@ fn describe() {
         "benteng_http_logins_refused_total",
         "Credentials that the HTTP door refused."
     );
+    metrics::describe_gauge!("benteng_process_start_time_seconds", "When the process started, since 1970.");
+    metrics::describe_gauge!("benteng_scrub_period_seconds", "Within which every byte is to be read again.");
     metrics::describe_gauge!("benteng_build_info", "1, with the version as its label.");
     metrics::gauge!("benteng_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
 }

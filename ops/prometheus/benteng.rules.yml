@@ -21,6 +21,15 @@ groups:
         annotations:
           summary: "No node knows a leader: nothing is written, nothing is read"
           runbook: ops/runbooks/no-leader.md
+      - alert: BentengNodeCutOff
+        expr: >-
+          benteng_raft_knows_leader == 0 and on (job) max by (job) (benteng_raft_knows_leader) == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Node {{ $labels.instance }} hears no leader, though the others do"
+          runbook: ops/runbooks/no-leader.md
       - alert: BentengCopiesShort
         expr: >-
           max by (job) (benteng_site_chunks_short) > 0
@@ -63,6 +72,7 @@ groups:
           or increase(benteng_raft_log_scrub_found_total[1h]) > 0
           or increase(benteng_journal_released_damaged_total[1h]) > 0
           or increase(benteng_kv_merged_damaged_total[1h]) > 0
+          or delta(benteng_kv_given_up[1h]) > 0
         labels:
           severity: warning
         annotations:
@@ -86,12 +96,12 @@ groups:
           runbook: ops/runbooks/damage.md
       - alert: BentengScrubLate
         expr: >-
-          benteng_objects_scrub_finished_seconds_ago > 15 * 86400
+          benteng_objects_scrub_finished_seconds_ago > benteng_scrub_period_seconds + 86400
         for: 1h
         labels:
           severity: warning
         annotations:
-          summary: "Node {{ $labels.instance }} has not read all of its bytes for 15 days"
+          summary: "Node {{ $labels.instance }} has not read all of its bytes for {{ $value | humanizeDuration }}"
           runbook: ops/runbooks/scrub-late.md
       - alert: BentengSlowDisk
         expr: >-
@@ -164,6 +174,16 @@ groups:
         annotations:
           summary: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
           runbook: ops/runbooks/certificates.md
+      # It is not replaced in place: a new site must be paid for, formed and filled.
+      - alert: BentengAuthorityEnds
+        expr: >-
+          max by (job) (benteng_certificate_expires_seconds{certificate="authority"}) < 3 * 365 * 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The site's authority ends in {{ $value | humanizeDuration }}: plan a new site"
+          runbook: ops/runbooks/certificates.md
       - alert: BentengErrors
         expr: >-
           sum by (job) (rate(benteng_s3_requests_total{status=~"5.."}[5m])) / sum by (job) (rate(benteng_s3_requests_total[5m])) > 0.01
@@ -181,6 +201,16 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} met a defect of Benteng"
           runbook: ops/runbooks/defect.md
+      # A node that aborts takes its counters with it, and is back before BentengNodeDown fires.
+      # Two starts may be an upgrade and its way back.
+      - alert: BentengRestarts
+        expr: >-
+          changes(benteng_process_start_time_seconds[6h]) > 2
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} was started anew {{ $value }} times in six hours"
+          runbook: ops/runbooks/defect.md
       - alert: BentengPeersTurnedAway
         expr: >-
           increase(benteng_rpc_handshake_failures_total[5m]) > 10
@@ -190,10 +220,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns nodes away"
           runbook: ops/runbooks/peers-turned-away.md
+      # `or` keeps all three, as their labels differ; `+` gives nothing if one is missing.
+      # S3 refuses a bad key before it knows the operation.
       - alert: BentengLoginsRefused
         expr: >-
-          sum by (job) (increase(benteng_http_logins_refused_total[5m])) + sum by (job) (increase(benteng_sql_logins_refused_total[5m])) > 100
-        for: 5m
+          sum by (job) (increase(benteng_http_logins_refused_total[5m])
+          or increase(benteng_sql_logins_refused_total[5m])
+          or increase(benteng_s3_requests_total{operation="Unsupported",status="403"}[5m])) > 100
         labels:
           severity: warning
         annotations:

@@ -107,14 +107,21 @@ def test_a_site_shows_the_metrics_that_alerts_ask_for(site, endpoints):
         shown = set(re.findall(r"^(benteng_[a-z0-9_]+)", answer.read().decode(), re.M))
     gauges = {"benteng_raft_term", "benteng_raft_knows_leader", "benteng_raft_last_log_index",
               "benteng_raft_applied_log_index", "benteng_disk_under_reserve", "benteng_site_time_off_seconds",
-              "benteng_clock_off_seconds", "benteng_certificate_expires_seconds"}
+              "benteng_clock_off_seconds", "benteng_certificate_expires_seconds", "benteng_kv_given_up",
+              "benteng_process_start_time_seconds", "benteng_scrub_period_seconds"}
     assert gauges <= shown, gauges - shown
     assert "benteng_journal_sync_seconds_bucket" in shown
 
 
 def test_counters_whose_first_event_is_an_alert_are_there_before_it(endpoints):
-    """`increase` does not see a series that begins at 1."""
-    counters = {name for rule in alerts() for name in re.findall(r"increase\((\w+)\[\w+\]\) > 0", rule["expr"])}
-    with urllib.request.urlopen(f"{endpoints['BENTENG_ADMIN_URL']}/metrics", timeout=30) as answer:
-        served = set(re.findall(r"(?m)^\w+", answer.read().decode()))
-    assert counters and counters <= served, counters - served
+    """`increase` and `rate` do not see what a series begins with."""
+    # Their labels are not known ahead, and they ask for events that go on for longer than their window.
+    lasting = {"BentengNodeStraggles", "BentengErrors"}
+    expressions = " ".join(rule["expr"] for rule in alerts() if rule["alert"] not in lasting)
+    counters = set(re.findall(r"(?:increase|rate)\((\w+)(?:\{(.*?)\})?\[", expressions))
+    # The last node: other tests have made their events at the first.
+    with urllib.request.urlopen(f"{endpoints['BENTENG_NODE_3_HTTP_URL']}/metrics", timeout=30) as answer:
+        served = re.findall(r"(?m)^(\w+)(?:\{(.*)\})? ", answer.read().decode())
+    there = {(name, wanted) for name, wanted in counters for shown, labels in served
+             if shown == name and all(label in labels for label in wanted.split(","))}
+    assert counters and counters == there, counters - there
