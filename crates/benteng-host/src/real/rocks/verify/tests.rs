@@ -23,6 +23,10 @@ async fn store(deleted: usize) -> tempfile::TempDir {
 }
 
 fn files(dir: &Path, named: &str) -> Vec<PathBuf> {
+    if named == "MANIFEST" {
+        // After an opening the one before it goes in the background.
+        return vec![dir.join(fs::read_to_string(dir.join("CURRENT")).expect("names it").trim())];
+    }
     let all = fs::read_dir(dir).expect("lists").map(|entry| entry.expect("lists"));
     let found = all.filter(|entry| entry.file_name().to_string_lossy().contains(named));
     let found: Vec<PathBuf> = found.map(|entry| entry.path()).collect();
