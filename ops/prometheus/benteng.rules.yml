@@ -63,7 +63,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The site refuses writes: a majority of its disks is full"
+          summary: "The site refuses writes: the nodes that run and have room are no quorum"
           runbook: ops/runbooks/disk-full.md
       - alert: BentengDamageFound
         expr: >-

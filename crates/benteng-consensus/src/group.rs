@@ -173,7 +173,7 @@ pub(crate) struct Inner {
     pub(crate) members: tokio::sync::Mutex<()>,
     pub(crate) offers: mpsc::Sender<Offered>,
     pub(crate) log_keep: u64,
-    /// A majority of the disks is under its reserve: the leader takes what needs no room (O6).
+    /// Every quorum needs a disk under its reserve: the leader takes what needs no room (O6).
     pub(crate) full: AtomicBool,
     tasks: Mutex<Vec<Task>>,
     _registration: Registration,
@@ -391,7 +391,7 @@ impl Group {
         led.map(drop).map_err(|e| Error::Stopped(format!("the node does not come to lead: {e}")))
     }
 
-    /// Says whether a majority of the disks is under its reserve: as the leader this node takes only commands
+    /// Says whether every quorum needs a disk under its reserve: as the leader this node takes only commands
     /// that need no room then (O6).
     pub fn set_full(&self, full: bool) {
         self.inner.full.store(full, Ordering::Relaxed);

@@ -158,7 +158,7 @@ pub enum Rejection {
     /// The command contradicts itself or the state's rules.
     #[error("{0}")]
     Invalid(String),
-    /// A majority of the disks is under its reserve (O6). Never the answer of `apply`: the command was not taken.
+    /// Every quorum needs a disk under its reserve (O6). Never the answer of `apply`: the command was not taken.
     #[error(
         "the disks of the site are full: only deletes are taken; delete objects or add room, \
          writes return by themselves"

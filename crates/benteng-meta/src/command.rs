@@ -442,7 +442,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Whether it is carried out while a majority of the disks is under its reserve: deletes, and what the
+    /// Whether it is carried out while every quorum needs a disk under its reserve: deletes, and what the
     /// site does by itself (O6).
     pub fn needs_no_room(&self) -> bool {
         match self {
