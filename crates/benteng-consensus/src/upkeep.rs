@@ -4,6 +4,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{Wall, sleep};
 use benteng_meta::codec;
 use benteng_rpc::{Lane, Request};
@@ -20,9 +21,9 @@ use crate::wire::{WireAgreed, WireClock};
 const TURN: Duration = Duration::from_secs(1);
 /// What was applied since the state was flushed is replayed at the next start: beyond so many entries it is
 /// flushed, but not more often than each so many turns. So a start replays a thousand entries, or as many
-/// as a busy site applies in five seconds, and not all that the log keeps.
+/// as a busy site applies in ten seconds, and not all that the log keeps.
 const FLUSH_ENTRIES: u64 = 1000;
-const FLUSH_TURNS: u32 = 5;
+const FLUSH_TURNS: u32 = 10;
 /// Each boot begins a segment, however little it writes: beyond this many the older ones are
 /// purged though they hold few entries, so that boots in a row take bounded room (I7).
 const SEGMENTS_MAX: usize = 16;
@@ -37,10 +38,18 @@ const ROLL_DEADLINE: Duration = Duration::from_secs(5);
 /// A clock report that took longer is too old.
 const CLOCK_DEADLINE: Duration = Duration::from_millis(250);
 
-/// Flushes, snapshots and purges whenever the log has grown by half of what is kept, lies in too many segments,
-/// or is damaged somewhere.
+/// How far purges have come since the start, as log indexes.
+#[derive(Default)]
+struct Purges {
+    /// Up to where Raft was asked already; it purges by itself once nobody is being sent those entries.
+    asked: u64,
+    /// The newest snapshot that was made for one, and so is durable (S4).
+    snapshot: u64,
+}
+
+/// Purges whenever the log has grown by half of what is kept, lies in too many segments, or is damaged somewhere.
 pub(crate) async fn run(inner: Weak<Inner>) {
-    let (mut flushed, mut turns, mut asked) = (None, 0, 0);
+    let (mut flushed, mut turns, mut purges) = (None, 0, Purges::default());
     let mut held = Held::default();
     loop {
         let Some(group) = inner.upgrade() else { return };
@@ -56,7 +65,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
                 Err(e) => tracing::warn!(error = %e, "the state was not flushed; it is tried again"),
             }
         }
-        match purge(&group, &mut asked, &mut held).await {
+        match purge(&group, &mut purges, &mut held).await {
             // The snapshot flushed the state.
             Ok(Some(snapshot)) => (flushed, turns) = (Some(snapshot), 0),
             Ok(None) => {}
@@ -88,36 +97,47 @@ fn report(group: &Inner) {
     gauge("benteng_kv_given_up", group.state.given_up());
 }
 
-/// Purges what may go. `asked`: up to where Raft was asked to purge already; it does so by itself once
-/// nobody is being sent those entries, and need not be asked each second, by a snapshot each time.
-/// The last entry of the snapshot made for it, if one was.
-async fn purge(group: &Inner, asked: &mut u64, held: &mut Held) -> Result<Option<u64>, String> {
+/// Purges what may go. The last entry of the snapshot made for it, if one was.
+async fn purge(group: &Inner, purges: &mut Purges, held: &mut Held) -> Result<Option<u64>, String> {
     let metrics = group.raft.metrics().borrow_watched().clone();
     let applied = metrics.last_applied.map_or(0, |id| id.index);
-    let purged = metrics.purged.map_or(0, |id| id.index).max(*asked);
+    let purged = metrics.purged.map_or(0, |id| id.index).max(purges.asked);
     let held = held.behind(group, &metrics, purged);
     let by_length = |last: u64| last.saturating_sub(group.log_keep).min(held);
-    let too_long = by_length(applied).saturating_sub(purged) > group.log_keep / 2;
+    let too_long = |purged: u64| by_length(applied).saturating_sub(purged) > group.log_keep / 2;
     let crowded = group.log.segments() > SEGMENTS_MAX;
     // What is not applied yet stays: a purge that frees nothing is not tried each second.
     let older = if crowded { group.log.last_before_newest(SEGMENTS_KEPT).min(held) } else { 0 };
     let older = older.max(damaged(group).await?).min(applied);
-    if (!too_long && older <= purged) || group.state.damage().is_mending() {
+    if (!too_long(purged) && older <= purged) || group.state.damage().is_mending() {
         return Ok(None);
     }
-    // The builder captures the state and flushes it: what it covers is durable (S4).
+    // A snapshot reaches as far beyond its purge as the log is kept, so it serves the next ones, too. A flush for each
+    // made three times as many tables, and merges.
+    let is_covered = older <= purges.snapshot.max(purged) && !too_long(purges.snapshot.max(purged));
+    let made = if is_covered && !planted(Bug::FlushForEachPurge) {
+        None
+    } else {
+        Some(snapshot(group, applied).await?)
+    };
+    purges.snapshot = made.unwrap_or(purges.snapshot);
+    let long = if too_long(purged) { by_length(made.unwrap_or(applied)) } else { 0 };
+    let upto = older.max(long).min(purges.snapshot);
+    group.raft.trigger().purge_log(upto).await.map_err(|e| e.to_string())?;
+    purges.asked = upto;
+    tracing::info!(log_index = upto, "raft log purged");
+    Ok(made)
+}
+
+/// The last entry of a new snapshot, `applied` or a later one. The builder captures the state and flushes it (S4).
+async fn snapshot(group: &Inner, applied: u64) -> Result<u64, String> {
     group.raft.trigger().snapshot().await.map_err(|e| e.to_string())?;
     let ready = group.raft.wait(Some(Duration::from_secs(30)));
     let covered = move |m: &openraft::RaftMetrics<crate::types::Types>| {
         m.snapshot.is_some_and(|id| id.index >= applied)
     };
     let metrics = ready.metrics(covered, "snapshot for a purge").await.map_err(|e| e.to_string())?;
-    let snapshot = metrics.snapshot.map_or(0, |id| id.index);
-    let upto = older.min(snapshot).max(if too_long { by_length(snapshot) } else { 0 });
-    group.raft.trigger().purge_log(upto).await.map_err(|e| e.to_string())?;
-    *asked = upto;
-    tracing::info!(log_index = upto, "raft log purged");
-    Ok(Some(snapshot))
+    Ok(metrics.snapshot.map_or(0, |id| id.index))
 }
 
 /// The last entry of the damaged part of the log; 0: nothing is damaged.

@@ -91,6 +91,8 @@ bugs! {
     PurgedBehindTransfer = "S4",
     /// The state is flushed for each snapshot that is offered, also to a node that is down.
     FlushForEachOffer = "S4",
+    /// The state is flushed for each purge, though the last snapshot covers it.
+    FlushForEachPurge = "S4",
     /// A command that was under way to a leader who has gone is not sent to the next one.
     LostWithItsLeader = "C3",
     /// The last try of a command is taken for the only one.

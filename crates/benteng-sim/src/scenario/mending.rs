@@ -169,6 +169,8 @@ fn lost(stage: &mut Stage) -> Played {
     fill(stage)?;
     stage.kill(3);
     stage.machine(3)?.kv.lose();
+    // Between the site's own commands, so that both peers offer one moment. Else they mend each other first, and end.
+    stage.ms(300)?;
     [1, 2].into_iter().try_for_each(|node| rot(stage, node, node))?;
     stage.boot(3)?;
     stage.reaches("state_restored_from_peer", 0, 10)?;

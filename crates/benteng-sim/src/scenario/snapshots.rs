@@ -1,5 +1,6 @@
 //! Rules S4, S5, S9: snapshots while commands go on, and under crash.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use benteng_host::planted::Bug;
@@ -12,6 +13,7 @@ use crate::stage::{Played, Stage, broken};
 pub(super) const ALL: &[Scenario] = &[
     Scenario::new("s4_purge_waits_for_the_flush", &[Bug::PurgedBeforeFlush], purge_waits_for_the_flush)
         .with(short_log),
+    Scenario::new("s4_purges_share_a_flush", &[Bug::FlushForEachPurge], purges_share_a_flush).with(short_log),
     Scenario::new(
         "s4_a_snapshot_is_of_one_moment",
         &[Bug::SnapshotOfLiveRows, Bug::SequenceNotCarried],
@@ -38,6 +40,29 @@ fn write(stage: &mut Stage, node: u64, keys: u64, from: u64, count: u64, len: us
         stage.put(node, &format!("kunci-{}", n % keys), from + n, len)?;
     }
     Ok(())
+}
+
+/// Each flush is one more table to seek in and to merge. The log stays as short with fewer, and never begins behind one.
+fn purges_share_a_flush(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    let (mut purges, mut flushes) = (BTreeSet::new(), BTreeSet::new());
+    for second in 0..30 {
+        stage.put_many(leader, 12 * second..12 * (second + 1), 100)?;
+        stage.ms(1000)?;
+        let status = stage.node(one)?.group().status();
+        if status.last_log - status.purged > 2 * short_log().log_keep {
+            broken!("I7: the log holds all from {} to {}", status.purged, status.last_log);
+        }
+        if status.purged > 0 {
+            purges.insert(status.purged);
+            flushes.insert(stage.machine(one)?.kv.position().1);
+        }
+    }
+    if purges.len() < 6 || 3 * flushes.len() > 2 * purges.len() {
+        broken!("S4: {} flushes for {} purges", flushes.len(), purges.len());
+    }
+    stage.cut_all_power()?;
+    stage.converges()
 }
 
 /// The store returns to its last flush again and again: the log must still reach there.
