@@ -185,6 +185,7 @@ fn dispatch(tx: &mut Tx<'_>, envelope: &Envelope, now: Now) -> Step<Answer> {
         Command::Settle { id, chunks } => settle(tx, *id, chunks, now),
         Command::CreateUser { name, row } => identity::create_user(tx, name, row, now),
         Command::UpdateUser { name, row } => identity::update_user(tx, name, row),
+        Command::SetPassword { name, was, scram } => identity::set_password(tx, name, was, scram),
         Command::DeleteUser { name } => identity::delete_user(tx, name),
         Command::CreateAccessKey { id, user, secret } => {
             identity::create_access_key(tx, id, user, secret, now)

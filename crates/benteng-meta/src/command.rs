@@ -3,6 +3,7 @@
 mod hot; // rows for tables, before they stand in a file
 mod relations; // tables and views
 mod revision; // which commands a release knows
+mod room; // which commands a full site takes
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -439,58 +440,13 @@ pub enum Command {
         /// The bucket that is meant.
         id: BucketId,
     },
-}
-
-impl Command {
-    /// Whether it is carried out while every quorum needs a disk under its reserve: deletes, and what the
-    /// site does by itself (O6).
-    pub fn needs_no_room(&self) -> bool {
-        match self {
-            Command::CreateBucket { .. }
-            | Command::PutObject(_)
-            | Command::PutHot(_)
-            | Command::CreateUpload { .. }
-            | Command::PutPart { .. }
-            | Command::CompleteUpload(_)
-            | Command::CreateUser { .. }
-            | Command::UpdateUser { .. }
-            | Command::CreateAccessKey { .. }
-            | Command::CreateNamespace { .. }
-            | Command::UpdateNamespace { .. }
-            | Command::BeginJob { .. } => false,
-            Command::CommitRelations(commit) => commit
-                .changes
-                .iter()
-                .all(|one| matches!(one.change, Change::Drop { .. } | Change::DropNamespace)),
-            Command::InitSite { .. }
-            | Command::AddNode { .. }
-            | Command::CreateJoinToken { .. }
-            | Command::UpdateNode { .. }
-            | Command::SetNodeState { .. }
-            | Command::SetCopies { .. }
-            | Command::SetTargets(_)
-            | Command::Filled { .. }
-            | Command::StartGateway { .. }
-            | Command::PublishFloor { .. }
-            | Command::VoidFloor { .. }
-            | Command::ForgetDead { .. }
-            | Command::Repaired { .. }
-            | Command::FoundMissing { .. }
-            | Command::DeleteBucket { .. }
-            | Command::DeleteBucketByName { .. }
-            | Command::DeleteObjects { .. }
-            | Command::AbortUpload { .. }
-            | Command::Settle { .. }
-            | Command::DeleteUser { .. }
-            | Command::DeleteAccessKey { .. }
-            | Command::RemoveNode { .. }
-            | Command::Recover { .. }
-            | Command::DropNamespace { .. }
-            | Command::CondemnFiles { .. }
-            | Command::SweepFiles { .. }
-            | Command::SpareFiles(_)
-            | Command::OpenLocation(_)
-            | Command::EndJob { .. } => true,
-        }
-    }
+    /// Replaces a user's password, and nothing else of it.
+    SetPassword {
+        /// Name.
+        name: String,
+        /// Salt of the password that is meant; empty if the user has none.
+        was: Bytes,
+        /// Verifier of the new one.
+        scram: Scram,
+    },
 }

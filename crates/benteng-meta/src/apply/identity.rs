@@ -30,6 +30,17 @@ pub(super) fn update_user(tx: &mut Tx<'_>, name: &str, row: &UserRow) -> Step<An
     Ok(Answer::Done)
 }
 
+pub(super) fn set_password(tx: &mut Tx<'_>, name: &str, was: &[u8], scram: &Scram) -> Step<Answer> {
+    let old: UserRow = tx.get(&key::user(name))?.ok_or_else(|| Rejection::NoSuchUser(name.to_owned()))?;
+    // A late command must neither undo a newer password nor hit another user of the name.
+    if old.scram.as_ref().map_or(!was.is_empty(), |now| now.salt != was) {
+        let why = format!("the password of {name:?} was changed meanwhile; yours was not set");
+        return Err(Rejection::Invalid(why).into());
+    }
+    tx.put(key::user(name), &UserRow { scram: Some(scram.clone()), ..old });
+    Ok(Answer::Done)
+}
+
 pub(super) fn delete_user(tx: &mut Tx<'_>, name: &str) -> Step<Answer> {
     let row: UserRow = tx.get(&key::user(name))?.ok_or_else(|| Rejection::NoSuchUser(name.to_owned()))?;
     if is_admin(&row) {

@@ -14,8 +14,10 @@ impl Revision {
     pub const FIRST: Revision = Revision(0);
     /// With [`Command::DeleteBucket`](super::Command::DeleteBucket).
     pub const BUCKETS_DELETED_BY_ID: Revision = Revision(1);
+    /// With [`Command::SetPassword`](super::Command::SetPassword).
+    pub const PASSWORDS_SET: Revision = Revision(2);
     /// That of this release.
-    pub const KNOWN: Revision = Revision::BUCKETS_DELETED_BY_ID;
+    pub const KNOWN: Revision = Revision::PASSWORDS_SET;
 }
 
 impl Versioned for Revision {

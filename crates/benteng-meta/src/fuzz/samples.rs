@@ -130,11 +130,10 @@ fn upload() -> UploadRow {
 
 /// A user.
 pub fn user() -> UserRow {
-    let scram = Scram { salt: bytes("sixteen of salt!"), iterations: 4096, salted_password: bytes("salted") };
     UserRow {
         roles: Role::ALL.to_vec(),
         opd: Some("dinkes".into()),
-        scram: Some(scram),
+        scram: Some(scram()),
         disabled: true,
         created: SiteTime(5 * SECOND),
     }
@@ -315,6 +314,7 @@ fn name(command: &Command) -> &'static str {
         Command::Settle { .. } => "settle",
         Command::CreateUser { .. } => "create_user",
         Command::UpdateUser { .. } => "update_user",
+        Command::SetPassword { .. } => "set_password",
         Command::DeleteUser { .. } => "delete_user",
         Command::CreateAccessKey { .. } => "create_access_key",
         Command::DeleteAccessKey { .. } => "delete_access_key",
@@ -342,7 +342,7 @@ fn name(command: &Command) -> &'static str {
 }
 
 /// How many samples of commands there are: one a variant, two of PUT and of commits.
-pub const COMMANDS: usize = 46;
+pub const COMMANDS: usize = 47;
 
 /// One of each command.
 pub fn commands() -> Vec<Command> {
@@ -418,7 +418,12 @@ pub fn commands() -> Vec<Command> {
     .into_iter()
     .chain(lake::commands())
     .chain([Command::DeleteBucket { name, id: BUCKET }])
+    .chain([Command::SetPassword { name: "admin".into(), was: scram().salt, scram: scram() }])
     .collect()
+}
+
+fn scram() -> Scram {
+    Scram { salt: bytes("sixteen of salt!"), iterations: 4096, salted_password: bytes("salted") }
 }
 
 fn id(n: u128) -> CommandId {

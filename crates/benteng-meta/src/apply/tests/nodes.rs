@@ -192,6 +192,31 @@ fn the_last_admin_stays() {
     assert_eq!(state.rows(key::Table::AccessKey), 0, "its keys go with a user");
 }
 
+#[test]
+fn a_password_replaces_only_the_one_that_was_meant() {
+    let mut state = State::site();
+    let scram =
+        |salt: &'static str| Scram { salt: salt.into(), iterations: 4096, salted_password: Bytes::new() };
+    let set = |was: &'static str, salt: &'static str| Command::SetPassword {
+        name: "a".into(),
+        was: was.into(),
+        scram: scram(salt),
+    };
+    let read =
+        |state: &State| query::get::<UserRow>(state, &key::user("a")).expect("readable").expect("there");
+    assert_eq!(state.run(set("", "one")), Err(Rejection::NoSuchUser("a".into())));
+    let (roles, opd) = (vec![Role::Produsen], Some("dinkes".into()));
+    let row = UserRow { roles, opd, scram: None, disabled: true, created: SiteTime(0) };
+    assert_eq!(state.run(Command::CreateUser { name: "a".into(), row }), Ok(Answer::Done));
+    let before = read(&state);
+    for (was, salt, is_set) in
+        [("x", "one", false), ("", "one", true), ("", "x", false), ("one", "two", true), ("one", "x", false)]
+    {
+        assert_eq!(state.run(set(was, salt)).is_ok(), is_set, "{was:?} to {salt:?}");
+    }
+    assert_eq!(read(&state), UserRow { scram: Some(scram("two")), ..before });
+}
+
 /// Found by reading: a join that failed half way kept every disk from getting room back.
 #[test]
 fn o5_a_node_that_never_began_holds_no_floor() {
