@@ -6,7 +6,7 @@ use std::sync::Arc;
 use benteng_host::{KvView, compute};
 use benteng_keys::Opener;
 use benteng_meta::ids::*;
-use benteng_meta::{BlobRow, Body, PartRow, query};
+use benteng_meta::{BlobRow, Body, PartRow, key, query};
 use bytes::Bytes;
 
 use crate::Result;
@@ -26,7 +26,7 @@ pub(crate) struct Judge(Arc<Opener>);
 pub(crate) async fn judge(core: &Core, chunk: ChunkId) -> Result<Option<Judge>> {
     let view = core.group.local()?;
     let Some(row) = part(&*view, chunk)? else { return Ok(None) };
-    let Some((bucket, dek)) = wrapped_key(core, &view, chunk.blob).await? else { return Ok(None) };
+    let Some(Owner { bucket, dek, .. }) = owner(core, &view, chunk.blob).await? else { return Ok(None) };
     let Some((_, bucket)) = core.buckets.find(&*core.host.tasks, &view, bucket.0).await? else {
         return Ok(None);
     };
@@ -48,15 +48,26 @@ fn part(view: &dyn KvView, chunk: ChunkId) -> Result<Option<PartRow>> {
     Ok(single.filter(own))
 }
 
-/// The bucket of a blob, or of an upload under way, and its wrapped key.
-async fn wrapped_key(core: &Core, view: &Arc<dyn KvView>, blob: BlobId) -> Result<Option<(BucketId, Bytes)>> {
-    if let Some(BlobRow { bucket, dek, .. }) = query::blob(&**view, blob)? {
-        return Ok(Some((bucket, dek)));
+/// The object or upload that chunks belong to.
+pub(crate) struct Owner {
+    pub(crate) bucket: BucketId,
+    pub(crate) key: String,
+    /// Whether it is an upload under way.
+    pub(crate) upload: bool,
+    /// Wrapped under the bucket's key.
+    dek: Bytes,
+}
+
+/// Whose chunks those of `blob` are; `None`: of no live row.
+pub(crate) async fn owner(core: &Core, view: &Arc<dyn KvView>, blob: BlobId) -> Result<Option<Owner>> {
+    if let Some(BlobRow { bucket, key, dek, .. }) = query::blob(&**view, blob)? {
+        return Ok(Some(Owner { bucket, key, upload: false, dek }));
     }
     let upload = core.uploads.find(&*core.host.tasks, view, blob.0).await?;
     Ok(upload.and_then(|(row_key, row)| {
-        let bucket = row_key.get(1..)?.first_chunk::<16>()?;
-        Some((BucketId(uuid::Uuid::from_bytes(*bucket)), row.dek))
+        let bucket = BucketId(uuid::Uuid::from_bytes(*row_key.get(1..)?.first_chunk::<16>()?));
+        let key = String::from_utf8_lossy(key::split_upload(&row_key)?.0).into_owned();
+        Some(Owner { bucket, key, upload: true, dek: row.dek })
     }))
 }
 

@@ -21,6 +21,15 @@ const TAG_BYTES: usize = 20;
 /// What came of each key.
 type Deleted = Vec<std::result::Result<(), Rejection>>;
 
+/// Cuts `keys` as a DELETE of them would be, for whoever buries objects by another command. Keeps their order.
+///
+/// Errors: the state cannot be read.
+pub fn split_deletion(view: &dyn KvView, bucket: BucketId, keys: &[String]) -> Result<Vec<Vec<String>>> {
+    let keys = keys.iter().map(|key| DeleteKey { key: key.clone(), if_match: None }).collect();
+    let pieces = split(view, bucket, keys)?.into_iter();
+    Ok(pieces.map(|piece| piece.into_iter().map(|named| named.key).collect()).collect())
+}
+
 pub(crate) async fn objects(core: &Core, of: &Bucket, keys: Vec<DeleteKey>) -> Result<Deleted> {
     let bucket = of.id;
     let pieces = match keys.len() {

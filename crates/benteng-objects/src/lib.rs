@@ -45,6 +45,7 @@ mod lead; // the leader's work
 mod leftovers; // chunks of attempts that were given up
 mod limits; // every bound in one place
 mod loops; // the loops of a node
+mod lost; // objects without a copy, by name
 mod node; // one node, put together
 mod objects; // the handle that doors use
 mod opening; // chunk store and group, on one ordered store
@@ -78,8 +79,10 @@ mod wire; // what stores ask each other
 mod write; // the write path
 
 pub use api::*;
+pub use delete::split_deletion;
 pub use error::{BodyError, Error, Result};
 pub use limits::{Limits, Rates};
+pub use lost::{Loss, LostName};
 pub use node::{GroupSizes, NewSite, Node, NodeOptions};
 pub use objects::Objects;
 pub use pace::{BODY_RATE_MIN, Pace};

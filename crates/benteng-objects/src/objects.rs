@@ -14,9 +14,9 @@ use crate::get::Purpose;
 use crate::read::Consumer;
 use crate::upload::UploadName;
 use crate::{
-    BodyIn, Bucket, CopySource, Error, GetOptions, Got, HotTable, ListOptions, ListedPart, Page, PartLine,
-    PutDone, PutOptions, Result, SiteStatus, Snapshot, UploadLine, UploadOptions, bucket, delete, get, put,
-    status, upload,
+    BodyIn, Bucket, CopySource, Error, GetOptions, Got, HotTable, ListOptions, ListedPart, Loss, Page,
+    PartLine, PutDone, PutOptions, Result, SiteStatus, Snapshot, UploadLine, UploadOptions, bucket, delete,
+    get, lost, put, status, upload,
 };
 
 /// The object layer of this node. Cheap to clone; any node serves any request.
@@ -67,6 +67,12 @@ impl Objects {
     /// Errors: `Rejected(NoSuchBucket | BucketNotEmpty)`, `Unavailable`, `Unknown`.
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<()> {
         bucket::delete(&self.core, bucket).await
+    }
+
+    /// The members for whose sake the commands of `revision` must not be proposed now (decision 0032).
+    /// Errors: the local state cannot be read.
+    pub async fn lacking(&self, revision: benteng_meta::Revision) -> Result<Vec<NodeId>> {
+        crate::revision::lacking(&self.core, revision).await
     }
 
     /// Exact counters of a bucket: objects, and their bytes as clients stored them.
@@ -284,6 +290,20 @@ impl Objects {
     pub async fn reaches(&self, node: NodeId) -> bool {
         let deadline = std::time::Duration::from_secs(2);
         node == self.core.me || self.core.copies.report(node, deadline).await.is_ok()
+    }
+
+    /// Names what has no good copy on its holders, as far as this node knows. Reads the whole repair queue.
+    /// Errors: `State` if the local replica cannot be read.
+    pub async fn lost(&self) -> Result<Loss> {
+        let view = self.core.group.local()?;
+        lost::find(&self.core, view, None).await
+    }
+
+    /// Names what would be lost with `node`, and is not yet. Reads the whole repair queue.
+    /// Errors: `Unavailable` without a quorum.
+    pub async fn only_at(&self, node: NodeId) -> Result<Loss> {
+        let view = self.core.group.read().await?;
+        lost::find(&self.core, view, Some(node)).await
     }
 
     /// How the site is, from committed facts and what this node sees of the others.

@@ -69,7 +69,7 @@ pub(crate) struct Pass {
     part: Part,
     /// The last chunk that was read.
     after: Option<ChunkId>,
-    /// When the pass under way began.
+    /// When the pass under way began; until one has ended, when the first did.
     started: Option<SiteTime>,
     /// Bytes that it has read.
     bytes: u64,
@@ -97,6 +97,15 @@ impl Versioned for Pass {
 }
 
 impl Pass {
+    /// Dates the first pass before it reads anything: one that always fails must become late. Returns whether it did.
+    fn date_first(&mut self, now: SiteTime) -> bool {
+        let undated = self.started.is_none() && self.last_ended.is_none();
+        if undated {
+            self.started = Some(now);
+        }
+        undated
+    }
+
     /// Goes on behind the last chunk.
     fn chunks_ended(&mut self, now: SiteTime, period: Duration) {
         let pause = i64::try_from(period.as_micros()).unwrap_or(i64::MAX) / LOG_PASSES;
@@ -166,7 +175,9 @@ impl Scrubbing {
                 return pass.ended + 2;
             }
             let (part, after) = (Part::Chunks, None);
-            *pass = Pass { part, after, started: Some(now), bytes: 0, asked: true, ..*pass };
+            // Until a pass has ended nothing else says how late it is, and asking must not end the alert.
+            let started = pass.started.filter(|_| pass.last_ended.is_none()).or(Some(now));
+            *pass = Pass { part, after, started, bytes: 0, asked: true, ..*pass };
             self.asked.fetch_add(1, Ordering::Relaxed);
             pass.ended + 1
         });
@@ -216,6 +227,12 @@ fn total(core: &Core) -> u64 {
 pub(crate) async fn run(core: Arc<Core>) {
     recall(&core);
     alive(&core).await;
+    let now = core.group.site_time();
+    if core.scrubbing.change(|pass| pass.date_first(now))
+        && let Err(e) = keep(&core).await
+    {
+        tracing::warn!(error = %e, "when the first scrub began is not kept yet");
+    }
     let mut took = Duration::ZERO;
     loop {
         let Slice { pause, budget, rests } = standing(&core).next(took);
@@ -310,6 +327,11 @@ async fn slice(core: &Core, budget: u64, rests: u32) -> Result<(), CopyError> {
             break;
         }
     }
+    keep(core).await
+}
+
+/// Writes down where the pass stands, for the next process.
+async fn keep(core: &Core) -> Result<(), CopyError> {
     core.copies.disk().keep_note(NOTE, codec::encode(&core.scrubbing.pass())).await
 }
 
@@ -415,6 +437,20 @@ mod tests {
         assert_eq!(scrubbing.pass().after, None);
         let kept = codec::encode(&scrubbing.pass());
         assert_eq!(codec::decode::<Pass>(&kept).ok(), Some(scrubbing.pass()), "it outlives the process");
+    }
+
+    #[test]
+    fn i4_a_first_pass_keeps_its_date_until_it_ends() {
+        let scrubbing = Scrubbing::default();
+        let date = |now| scrubbing.change(|pass| pass.date_first(SiteTime(now)));
+        assert_eq!((date(1), date(2)), (true, false));
+        scrubbing.begin(SiteTime(3));
+        assert_eq!(scrubbing.pass().started, Some(SiteTime(1)));
+        scrubbing.change(|pass| pass.end(SiteTime(4)));
+        assert_eq!((date(5), scrubbing.pass().started), (false, None));
+        scrubbing.change(|pass| pass.started = Some(SiteTime(6)));
+        scrubbing.begin(SiteTime(7));
+        assert_eq!(scrubbing.pass().started, Some(SiteTime(7)));
     }
 
     #[test]

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use benteng_host::{KvView, Visit, compute, prefix_end};
+use benteng_host::{KvView, compute};
 use benteng_meta::ids::*;
-use benteng_meta::{BucketRow, NodeRow, NodeState, PlacementRow, RepairRow, UsageRow, codec, key, query};
+use benteng_meta::{BucketRow, NodeRow, NodeState, PlacementRow, UsageRow, key, query};
 
 use crate::core::Core;
 use crate::wire::{Report, Vitals};
-use crate::{Error, Result};
+use crate::{Error, Result, lost};
 
 /// How long another node's store may take to say how it is.
 const REPORT: Duration = Duration::from_secs(1);
@@ -345,31 +345,16 @@ fn short(
     look_max: u64,
     live: impl Fn(&NodeId) -> bool,
 ) -> Result<Short> {
-    let table = key::table(key::Table::Repair);
-    let (mut short, mut failed, mut seen) = (Short::default(), None, 0);
-    view.scan(&table, &prefix_end(&table), &mut |row_key, value| {
-        seen += 1;
-        match codec::decode::<RepairRow>(value) {
-            Ok(row) => {
-                short.oldest = Some(short.oldest.map_or(row.since, |at| at.min(row.since)));
-                let group = key::split_repair(row_key).map(|chunk| chunk.placement_group());
-                let holders =
-                    group.and_then(|group| placements.get(&group)).into_iter().flat_map(|row| &row.current);
-                match holders.filter(|node| live(node) && !row.missing.contains(node)).count() {
-                    0 => short.lost += 1,
-                    1 => short.alone += 1,
-                    _ => {}
-                }
-                row.missing.into_iter().for_each(|node| *short.missing.entry(node).or_default() += 1);
-            }
-            Err(e) => failed = Some(e),
+    let mut short = Short::default();
+    let seen = lost::walk_queue(view, placements, look_max, live, |_, row, good| {
+        short.oldest = Some(short.oldest.map_or(row.since, |at| at.min(row.since)));
+        match good.len() {
+            0 => short.lost += 1,
+            1 => short.alone += 1,
+            _ => {}
         }
-        if failed.is_some() || seen >= look_max { Visit::Break(()) } else { Visit::Continue(()) }
-    })
-    .map_err(benteng_meta::Error::from)?;
-    if let Some(e) = failed {
-        return Err(e.into());
-    }
+        row.missing.iter().for_each(|node| *short.missing.entry(*node).or_default() += 1);
+    })?;
     if seen >= look_max {
         // The rest of the queue is like its beginning, as far as anybody knows.
         short.missing.values_mut().for_each(|n| *n = n.saturating_mul(all) / look_max);

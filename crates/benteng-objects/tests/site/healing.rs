@@ -95,6 +95,47 @@ async fn a_wiped_node_is_replaced_and_its_replacement_is_filled() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn o3_last_copies_and_lost_ones_are_counted_and_named() {
+    let name = |key: &str, upload| LostName { bucket: "data".into(), key: key.into(), upload };
+    let mut site = Site::of(1).await;
+    let objects = site.node(1).objects();
+    let bucket = objects.create_bucket("data", "ani").await.unwrap();
+    let bytes = block(1, 1_000_000);
+    put(&objects, &bucket, "k", &bytes).await.unwrap();
+    let (chunk, _) = site.node(1).store().list(None, 1).unwrap()[0];
+    let upload = objects.create_upload(&bucket, "u", "ani", UploadOptions::default()).await.unwrap();
+    let options = PutOptions { length: Some(1_000_000), ..PutOptions::default() };
+    objects.put_part(&bucket, "u", upload, PartNumber(1), options, body(&bytes, 100_000)).await.unwrap();
+    let all = Loss { groups: 1024, names: vec![name("k", false), name("u", true)], ..Loss::default() };
+    assert_eq!(objects.only_at(NodeId(1)).await.unwrap(), all);
+
+    let (second, third) = (site.add(None).await, site.add(None).await);
+    site.settled().await;
+    until("three votes", async || objects.status().await.unwrap().nodes.iter().all(|node| node.voter)).await;
+    site.stop(second.0).await;
+    assert_eq!(objects.only_at(second).await.unwrap(), Loss::default());
+    let cipher = site.node(1).store().read(chunk, 3..4).await.unwrap();
+    let dirs = [NodeId(1), third].map(|node| site.dir().join(format!("node-{node}/chunks")));
+    assert_eq!(flip_together(&dirs, &cipher[..32]), 2);
+    for node in [NodeId(1), third] {
+        objects.scrub(node).await.unwrap();
+    }
+    until("the finding", async || objects.status().await.unwrap().chunks_alone == 1).await;
+    let one = Loss { chunks: 1, names: vec![name("k", false)], ..Loss::default() };
+    assert_eq!(objects.only_at(second).await.unwrap(), one);
+    assert_eq!(objects.lost().await.unwrap(), Loss::default());
+
+    site.wipe(second.0);
+    site.add(Some(second)).await;
+    assert_eq!(objects.only_at(second).await.unwrap(), Loss::default(), "it is lost already");
+    assert_eq!(objects.lost().await.unwrap(), one);
+    // As the operator is told.
+    until("the object from a backup", async || put(&objects, &bucket, "k", &bytes).await.is_ok()).await;
+    site.settled().await;
+    assert_eq!(objects.lost().await.unwrap(), Loss::default());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn o3_a_site_is_not_whole_while_its_replacement_has_not_started() {
     let mut site = Site::of(3).await;
     let bucket = site.node(1).objects().create_bucket("data", "ani").await.unwrap();

@@ -178,6 +178,8 @@ async fn i7_a_head_reads_no_part_row() {
     })
     .unwrap();
     kv.write(batch).await.unwrap();
+    // A view that was captured before serves until the next command.
+    objects.create_bucket("other", "ani").await.unwrap();
     assert_eq!(objects.head(&bucket, "big", GetOptions::default()).await.unwrap().size, 100);
     let got = get(&objects, &bucket, "big").await;
     assert!(matches!(got, Err(Error::State(_))), "{got:?}");
