@@ -13,7 +13,7 @@ use benteng_http::api::{
     DoctorReport, JoinAnswer, JoinRequest, NewToken, NodeRemoved, NodeStatus, Peer, ScrubBegun, ScrubLine,
     ScrubRequest, ScrubStatus, SiteStatus, TokenRequest,
 };
-use benteng_http::{Admin, ApiError, Drain};
+use benteng_http::{Admin, ApiError, Drain, ObjectNames};
 use benteng_meta::ids::{NodeId, SiteTime, StoreId};
 use benteng_meta::{Answer, Command, Doors, JoinTokenRow, NodeRow, NodeState, Rejection, key, query};
 use benteng_objects::Objects;
@@ -50,9 +50,12 @@ impl Admin for NodeAdmin {
         Ok(status::site(self.me, &self.group, self.objects.status().await?))
     }
 
-    async fn doctor(&self) -> Result<DoctorReport, ApiError> {
+    async fn doctor(&self, names: ObjectNames) -> Result<DoctorReport, ApiError> {
         let own = self.group.state_bears_damage().then(|| doctor::damaged_state(self.me));
-        Ok(doctor::report(&self.status().await?, own))
+        let status = self.status().await?;
+        let wanted = names == ObjectNames::Shown && status.chunks_no_copy > 0;
+        let lost = if wanted { self.lost_names().await } else { None };
+        Ok(doctor::report(&status, own, lost.as_deref()))
     }
 
     async fn nodes(&self) -> Result<Vec<NodeStatus>, ApiError> {
@@ -76,7 +79,9 @@ impl Admin for NodeAdmin {
         // What nobody reaches is not waited for; what it alone holds keeps it in the site nevertheless.
         let lost = !self.objects.reaches(NodeId(node)).await;
         let command = Command::RemoveNode { node: NodeId(node), lost, accept_one_voter };
-        self.group.propose(command, None).await?;
+        if let Err(e) = self.group.propose(command, None).await {
+            return Err(self.removal_failed(e).await);
+        }
         tracing::warn!(node, lost, accept_one_voter, "node removed");
         let site = formed(query::site(self.group.read().await?.as_ref())?)?;
         Ok(NodeRemoved { node, copies: site.copies, copies_min: site.copies_min })
@@ -119,6 +124,10 @@ impl Admin for NodeAdmin {
             )));
         }
         self.check_replaceable(request.replaces.map(NodeId)).await?;
+        let accept_loss = request.accept_loss;
+        if let Some(old) = request.replaces.filter(|_| !accept_loss) {
+            self.check_copies_are_spare(NodeId(old)).await?;
+        }
         let token = format!("btjoin-{}", hex::encode(random_array::<32>(self.host.random.as_ref())));
         let command = Command::CreateJoinToken {
             hash: hash(&token),
@@ -126,11 +135,10 @@ impl Admin for NodeAdmin {
             replaces: request.replaces.map(NodeId),
         };
         self.group.propose(command, None).await?;
-        tracing::info!(valid_seconds, replaces = ?request.replaces, "join token made");
         Ok(NewToken { token, valid_seconds })
     }
 
-    async fn join(&self, request: JoinRequest) -> Result<JoinAnswer, ApiError> {
+    async fn join(&self, request: JoinRequest, proven: &(dyn Fn() + Sync)) -> Result<JoinAnswer, ApiError> {
         let view = self.group.read().await?;
         let site = formed(query::site(view.as_ref())?)?;
         // Before the token is used up: a node with another root key could read nothing here.
@@ -138,17 +146,19 @@ impl Admin for NodeAdmin {
             let text = "the joiner has another root key than this site; copy the site's key file to it first";
             return Err(ApiError::new(StatusCode::CONFLICT, "other_root_key", text));
         }
-        if let Some(token) =
-            query::get::<JoinTokenRow>(view.as_ref(), &key::join_token(&hash(&request.token)))?
-        {
-            if let Some(replaces) = request.replaces.filter(|old| token.replaces != Some(NodeId(*old))) {
-                let text = format!(
-                    "the token is not for a replacement of node {replaces}; make one: `benteng node add --replace {replaces}`"
-                );
-                return Err(ApiError::new(StatusCode::CONFLICT, "other_token", text));
-            }
-            self.check_replaceable(token.replaces).await?;
+        // What `apply` is sure to refuse is not proposed: strangers write nothing into the log.
+        let now = query::clock(view.as_ref())?.now;
+        let token = query::get::<JoinTokenRow>(view.as_ref(), &key::join_token(&hash(&request.token)))?
+            .filter(|token| token.used_by.is_none() && now < token.expires)
+            .ok_or(Rejection::InvalidToken)?;
+        proven();
+        if let Some(replaces) = request.replaces.filter(|old| token.replaces != Some(NodeId(*old))) {
+            let text = format!(
+                "the token is not for a replacement of node {replaces}; make one: `benteng node add --replace {replaces}`"
+            );
+            return Err(ApiError::new(StatusCode::CONFLICT, "other_token", text));
         }
+        self.check_replaceable(token.replaces).await?;
         let node = node_row(&request)?;
         let name = node.name.clone();
         let command = Command::AddNode { node, token: hash(&request.token) };

@@ -184,6 +184,9 @@ pub(crate) enum NodeVerb {
         /// The node that the new one replaces; it is removed for good.
         #[arg(long, value_name = "OLD_ID")]
         replace: Option<u64>,
+        /// Replace it even if it holds the only good copy of something, which is lost then.
+        #[arg(long, requires = "replace")]
+        accept_loss: bool,
         /// How long the token is valid, minutes.
         #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=7 * 24 * 60))]
         valid: u32,
@@ -367,6 +370,17 @@ pub(crate) enum UserVerb {
         /// Give it the buckets, schemas and tables that a deleted user of this name has left.
         #[arg(long)]
         inherit: bool,
+    },
+    /// Change a password and end its sessions; prints a generated one unless one is given.
+    Password {
+        /// Whose. Your own needs the present one, in BENTENG_ADMIN_USER and BENTENG_ADMIN_PASSWORD.
+        name: String,
+        /// Read the new password from the first line of standard input.
+        #[arg(long)]
+        password_stdin: bool,
+        /// Reset it without a login, by the root key: the configuration of a node that runs on this machine.
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
     },
     /// Users of the site.
     List,

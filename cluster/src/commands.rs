@@ -6,6 +6,7 @@ pub(crate) mod incident;
 pub(crate) mod ingest;
 pub(crate) mod node;
 pub(crate) mod object;
+mod password;
 pub(crate) mod people;
 pub(crate) mod scrub;
 pub(crate) mod site;

@@ -156,7 +156,7 @@ pub(crate) fn doors(config: &Config) -> Doors {
     }
 }
 
-fn refuse_formed(config: &Config) -> Result<()> {
+pub(crate) fn refuse_formed(config: &Config) -> Result<()> {
     if let Some(found) = Formation::load(config)? {
         bail!(
             "{} is node {} of site {} already; start it with `benteng server`, or choose another node.data_dir",

@@ -12,7 +12,7 @@ use benteng_command::CommandCenter;
 use benteng_host::real::{self, RocksKv, RocksOptions};
 use benteng_host::{Clock, Host};
 use benteng_http::{HttpDoor, Iceberg, Readiness, Services};
-use benteng_identity::{Identity, Secret};
+use benteng_identity::{Identity, ResetKey, Secret};
 use benteng_ingest::{Feeds, Files};
 use benteng_keys::{RootKey, SiteCa};
 use benteng_lake::{Lake, LakeOptions};
@@ -133,7 +133,7 @@ impl Node {
         flight.tls = certs.server_config(config, &listen.flight);
         flight.connections_max = connections(config);
         let kept = lake.clone();
-        let flight = FlightDoor::start(host.clone(), identity, lake, flight).await?;
+        let flight = FlightDoor::start(host.clone(), identity.for_door(), lake, flight).await?;
         let door = |listen: &String| benteng_http::Options {
             listen: listen.clone(),
             tls: certs.server_config(config, listen),
@@ -329,6 +329,7 @@ fn services(
         auth: Arc::new(Auth::new(identity.clone(), privileged, root)),
         objects: core.objects(),
         identity: identity.clone(),
+        reset_key: Arc::new(ResetKey::new(root)),
         iceberg: None,
         files: None,
         feeds: None,

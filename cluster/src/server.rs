@@ -217,6 +217,8 @@ fn parent() -> Result<oneshot::Receiver<()>> {
 pub(crate) fn init(file: &Path) -> Result<()> {
     let config = config::load(Some(file))?;
     let host = real::host();
+    // First: a fresh root key where the site's is missing would be taken for it.
+    formation::refuse_formed(&config)?;
     let root = unseal::open_or_create(&config, &host)?;
     let formed = formation::init(&config, &root, &host)?;
     let own_certificate = !config.tls.cert_file.as_os_str().is_empty();
@@ -274,7 +276,8 @@ pub(crate) async fn recover(file: &Path, accept_loss: bool) -> Result<()> {
     ))
 }
 
-fn admin_url(config: &Config) -> String {
+/// Where the admin API of this node is reached.
+pub(crate) fn admin_url(config: &Config) -> String {
     let scheme = if config.speaks_tls(&config.listen.http) { "https" } else { "http" };
     format!("{scheme}://{}", config.advertised(&config.listen.http))
 }

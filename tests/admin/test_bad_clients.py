@@ -67,6 +67,23 @@ def test_i7_two_thousand_idle_connections_lock_nobody_out(site, say):
     until("room", lambda: first.is_ready())
 
 
+@pytest.mark.parametrize("header", ["", "Authorization: AWS nobody:wrong\r\n"], ids=["unsigned", "refused"])
+def test_i7_strangers_who_owe_a_body_give_their_seats_up_and_who_is_proven_does_not(site, header):
+    first, count, strangers = site.nodes["first"], 1_200, []
+    head = f"HTTP/1.1\r\nHost: 127.0.0.1:{first.ports['s3']}\r\nContent-Length: 1\r\n"
+    [proven] = connect(first, "s3", 1, f"PUT {presigned(first, 'put_object', 'slow')} {head}\r\n".encode())
+    try:
+        strangers = connect(first, "s3", count, f"PUT /arsip/k {head}{header}\r\n".encode())
+        first.s3().put_object(Bucket="arsip", Key="k", Body=b"honest")
+        # Who is waited for to the end gets a refusal; these were let go without a byte.
+        assert sum(rest(link, 0.01) == 0 for link in strangers[:100]) > 50
+        proven.sendall(b"x")
+        assert proven.recv(100).startswith(b"HTTP/1.1 200")
+    finally:
+        for link in [proven, *strangers]:
+            link.close()
+
+
 def rest(sock, patience):
     """Reads until the other end closes; bytes that came, or None if it does not within so many seconds of silence."""
     sock.settimeout(patience)

@@ -32,6 +32,13 @@ def serves(node):
     assert node.s3().get_object(Bucket="arsip", Key="only")["Body"].read() == BODY
 
 
+def stretch(segment):
+    """Some bytes from where the middle of a segment's first chunk is."""
+    with open(segment, "rb") as file:
+        file.seek(len(BODY) // 2)
+        return file.read(64)
+
+
 def test_s8_the_only_node_gets_new_hardware(site):
     assert "node drain 1" in site.run("node", "add", "--replace", "1", code=1)
     site.grown("second")
@@ -57,6 +64,33 @@ def test_s8_the_wrong_node_is_named_while_another_is_down(site):
     fresh = Node(site, "fresh", site.folder / "fresh")
     assert "node 3 runs" in site.run("join", "--site", first.url, "--token", token, "--config", str(fresh.file), code=1)
     serves(first)
+
+
+def test_a_last_copy_is_given_up_only_by_word_and_what_is_lost_has_a_name(site):
+    auditor = site.json("user", "create", "budi", "--role", "auditor")
+    site.grown("second")
+    site.grown("third")
+    first, second, third = site.nodes.values()
+    second.end()
+    # The one chunk rots while nobody can mend it. Other segments are empty there.
+    for node in (first, third):
+        [segment] = [path for path in (node.data_dir / "chunks").glob("*.seg") if any(stretch(path))]
+        with open(segment, "r+b") as file:
+            file.seek(len(BODY) // 2)
+            file.write(bytes([stretch(segment)[0] ^ 1]))
+    for name in ("first", "third"):
+        site.run("scrub", "run", "--node", name)
+    until("the finding", lambda: site.json("site", "status")["chunks_one_copy"] == 1)
+    said = site.run("node", "add", "--replace", "2", code=1)
+    assert "copy of 1 chunks" in said and '"arsip/only"' in said and "--accept-loss" in said, said
+    token = site.json("node", "add", "--replace", "2", "--accept-loss")["token"]
+    fresh = Node(site, "fresh", site.folder / "fresh")
+    site.run("join", "--site", first.url, "--token", token, "--config", str(fresh.file))
+    assert '"arsip/only"' in site.run("site", "doctor", code=1)
+    assert '"arsip/only"' in site.run("node", "remove", "fresh", "--accept-one-voter", code=1)
+    site.env = {"BENTENG_ADMIN_USER": "budi", "BENTENG_ADMIN_PASSWORD": auditor["password"]}
+    said = site.run("site", "doctor", code=1)
+    assert "1 chunks have NO good copy" in said and "arsip" not in said, said
 
 
 def test_s3_a_node_without_log_and_state_neither_votes_nor_founds_anew(site):

@@ -1,6 +1,6 @@
 """Nodes of two releases in one site: a rolling restart from the previous one to this one under load, and back once."""
 
-import json, signal, subprocess, time
+import json, signal, subprocess, time, urllib.error, urllib.request
 
 from .cluster import Cluster
 from .load import Load
@@ -41,6 +41,31 @@ def delete_buckets(cluster):
     return breaches
 
 
+def set_passwords(cluster):
+    """A password is set through each node, or refused for an older release's sake; no node stops at it. Breaches."""
+    nodes, breaches = cluster.nodes, []
+    # The previous release may know the command, or not even the path.
+    allowed = (204, 404, 409) if "previous" in cluster.runs.values() else (204,)
+
+    def ask(node, path, body=None):
+        request = urllib.request.Request(f"{cluster.env[f'BENTENG_NODE_{node}_HTTP_URL']}/admin/v1/{path}", data=body,
+                                         headers={"Authorization": f"Bearer {cluster.env['BENTENG_ADMIN_TOKEN']}"})
+        try:
+            with urllib.request.urlopen(request, timeout=PAUSE_MAX) as answer:
+                return answer.status
+        except urllib.error.HTTPError as refused:
+            return refused.code
+        except OSError as error:
+            return str(error)
+
+    for node in nodes:
+        answer = ask(node, "users/kepala/password", b'{"password": "sandi yang baru"}')
+        listed = [ask(other, "users") for other in nodes]
+        if answer not in allowed or set(listed) != {200}:
+            breaches.append(f"a password that was set through node {node}: {answer}; users listed through all: {listed}")
+    return breaches
+
+
 def run(binary, folder, options, draw):
     if not options.previous:
         raise SystemExit("mixed needs the previous release's binary: BENTENG_PREVIOUS, or tools/mixed, which builds it")
@@ -71,7 +96,7 @@ def run(binary, folder, options, draw):
             time.sleep(TURN)
             # Once all run this release its commands are in the log, and there is no way back.
             if "previous" in cluster.runs.values() or number == len(steps):
-                breaches += delete_buckets(cluster)
+                breaches += delete_buckets(cluster) + set_passwords(cluster)
             # The leader is killed: the next one may be of the other release.
             leader = cluster.leader() or first
             cluster.signal(signal.SIGKILL, leader)

@@ -2,7 +2,7 @@
 //! key, or a user's password.
 
 use async_trait::async_trait;
-use benteng_http::{AdminAuth, ApiError, Credential};
+use benteng_http::{AdminAuth, ApiError, Credential, Proof};
 use benteng_identity::{Identity, Principal};
 use benteng_keys::RootKey;
 use benteng_meta::Role;
@@ -36,6 +36,8 @@ impl Privileged {
 /// Tells callers apart.
 pub(crate) struct Auth {
     identity: Identity,
+    /// The same, but it waits for a quorum: an upload does not fail for an election at its end.
+    confirming: Identity,
     privileged: Privileged,
     token: Zeroizing<String>,
 }
@@ -43,7 +45,7 @@ pub(crate) struct Auth {
 impl Auth {
     pub(crate) fn new(identity: Identity, privileged: Privileged, root: &RootKey) -> Auth {
         let token = privileged.token(root);
-        Auth { identity: identity.for_operators(), privileged, token }
+        Auth { identity: identity.clone().for_operators(), confirming: identity, privileged, token }
     }
 
     async fn holder_of_root(&self) -> Result<Option<Principal>, ApiError> {
@@ -71,19 +73,19 @@ impl Auth {
     }
 
     /// The user whose access key this is.
-    async fn by_key(&self, id: &str, secret: &str) -> Result<Option<Principal>, ApiError> {
+    async fn by_key(&self, id: &str, secret: &str) -> Result<Option<(Principal, Proof)>, ApiError> {
         let found = self.identity.access_key(id).await?;
-        Ok(found.filter(|(_, known)| known.same_as(secret)).map(|(principal, _)| principal))
+        Ok(found.filter(|(_, known)| known.same_as(secret)).map(|(who, _)| (who, Proof::Key(id.to_owned()))))
     }
 }
 
 #[async_trait]
 impl AdminAuth for Auth {
-    async fn principal(&self, credential: Credential) -> Result<Option<Principal>, ApiError> {
+    async fn principal(&self, credential: Credential) -> Result<Option<(Principal, Proof)>, ApiError> {
         match credential {
             Credential::Bearer(token) => {
                 if bool::from(token.as_bytes().ct_eq(self.token.as_bytes())) {
-                    return self.holder_of_root().await;
+                    return Ok(self.holder_of_root().await?.map(|who| (who, Proof::Root)));
                 }
                 match token.split_once(':') {
                     Some((id, secret)) => self.by_key(id, secret).await,
@@ -92,11 +94,20 @@ impl AdminAuth for Auth {
             }
             Credential::Basic { user, password } => {
                 // A user may be named like a key; its password is tried where no key matches.
-                if let Some(principal) = self.by_key(&user, &password).await? {
-                    return Ok(Some(principal));
+                if let Some(proven) = self.by_key(&user, &password).await? {
+                    return Ok(Some(proven));
                 }
-                Ok(self.identity.password(&user, &password).await?)
+                let proven = self.identity.login(&user, &password).await?;
+                Ok(proven.map(|(who, salt)| (who, Proof::Password { user, salt })))
             }
+        }
+    }
+
+    async fn holder(&self, proof: &Proof) -> Result<Option<Principal>, ApiError> {
+        match proof {
+            Proof::Key(id) => Ok(self.confirming.access_key(id).await?.map(|(who, _)| who)),
+            Proof::Password { user, salt } => Ok(self.confirming.still(user, salt).await?),
+            Proof::Root => self.holder_of_root().await,
         }
     }
 }

@@ -18,14 +18,18 @@ const CLOCK_SECONDS_MAX: u64 = 60;
 const CLOCK_SECONDS_FAR: u64 = 24 * 3600;
 /// Certificates that we issue never come so near to their end.
 const CERTIFICATE_SECONDS_LOW: i64 = 14 * 24 * 3600;
+/// What to do about chunks without a good copy.
+pub(super) const LOST_ADVICE: &str = "first start the nodes that are down: they may have copies; what still cannot be \
+    read, PUT again from a backup or delete (a file of a table: the identical bytes, or drop the table)";
 
 /// One finding per check, the worst first. `own`: what only the answering node knows.
-pub(super) fn report(status: &SiteStatus, own: Option<Finding>) -> DoctorReport {
+/// `lost`: names of objects without a copy, if the caller may see them.
+pub(super) fn report(status: &SiteStatus, own: Option<Finding>, lost: Option<&str>) -> DoctorReport {
     let mut findings = vec![
         quorum(status),
         redundancy(status),
         reach(status),
-        copies(status),
+        copies(status, lost),
         damage(status),
         scrub(status),
         clocks(status),
@@ -75,7 +79,7 @@ fn reach(status: &SiteStatus) -> Finding {
 }
 
 /// The one line of truth: what is short of copies, and when it ends.
-fn copies(status: &SiteStatus) -> Finding {
+fn copies(status: &SiteStatus, lost: Option<&str>) -> Finding {
     if status.chunks_short == 0 && status.groups_moving == 0 && status.groups_short == 0 {
         let message = format!("no chunk is short of copies; {}", last_scrub(status));
         return finding(Level::Ok, "copies", message, "");
@@ -102,12 +106,12 @@ fn copies(status: &SiteStatus) -> Finding {
         message.push_str(&format!("; repair ends in {}", duration(seconds)));
     }
     if status.chunks_no_copy > 0 {
-        return finding(
-            Level::Problem,
-            "copies",
-            message,
-            "start the nodes that are down: they may have copies; what no node has is lost but for a backup",
-        );
+        // In the advice: as the last column of a table it widens no other line.
+        let advice = match lost {
+            Some(names) => format!("{LOST_ADVICE}. Objects: {names}"),
+            None => format!("{LOST_ADVICE}. An administrator sees their names here while there is a quorum"),
+        };
+        return finding(Level::Problem, "copies", message, &advice);
     }
     if age > SHORT_SECONDS_MAX {
         return finding(
@@ -138,8 +142,9 @@ fn last_scrub(status: &SiteStatus) -> String {
 fn scrub(status: &SiteStatus) -> Finding {
     let period = status.scrub_period_seconds;
     let late = status.nodes.iter().filter(|node| {
-        // A pass is a little longer than its slices say: half as much again is late.
-        let since = node.scrub.as_ref().and_then(|scrub| scrub.last_finished_seconds);
+        // A pass is a little longer than its slices say: half as much again is late. So is a first one that never ends.
+        let since =
+            node.scrub.as_ref().and_then(|scrub| scrub.last_finished_seconds.or(scrub.started_seconds));
         since.is_some_and(|ago| ago > period.saturating_add(period / 2))
     });
     let late: Vec<String> = late.map(|node| format!("{} (id {})", node.name, node.id)).collect();
@@ -310,7 +315,7 @@ mod tests {
         let check = |change: fn(&mut SiteStatus), expected: Option<(&str, Level)>| {
             let mut status = site();
             change(&mut status);
-            let report = report(&status, None);
+            let report = report(&status, None, None);
             let worst = report.findings.first().expect("some check always runs");
             match expected {
                 None => assert_eq!(worst.level, Level::Ok, "{report:?}"),
@@ -359,7 +364,7 @@ mod tests {
         let check = |change: fn(&mut SiteStatus), expected: &str, level: Level| {
             let mut status = site();
             change(&mut status);
-            let found = copies(&status);
+            let found = copies(&status, None);
             assert_eq!((found.message.as_str(), found.level), (expected, level));
         };
         check(|_| {}, "no chunk is short of copies; last scrub finished 3 days ago", Level::Ok);
@@ -387,5 +392,15 @@ mod tests {
         let mut status = site();
         late(&mut status);
         assert_eq!(scrub(&status).level, Level::Warning);
+    }
+
+    #[test]
+    fn i4_a_first_scrub_that_never_ends_is_late() {
+        for (days, expected) in [(None, Level::Ok), (Some(21), Level::Ok), (Some(22), Level::Warning)] {
+            let started_seconds = days.map(|days: u64| days * 86_400);
+            let mut status = site();
+            status.nodes[0].scrub = Some(NodeScrub { started_seconds, ..NodeScrub::default() });
+            assert_eq!(scrub(&status).level, expected, "{days:?}");
+        }
     }
 }

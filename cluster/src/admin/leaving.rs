@@ -1,11 +1,14 @@
 //! Whether a node may go, as far as that depends on who answers: no row says so, and `apply` cannot know (decision 0039).
+//! And what would be lost with it, by name.
 
 use benteng_http::ApiError;
+use benteng_meta::Rejection;
 use benteng_meta::ids::NodeId;
-use benteng_objects::NodeView;
+use benteng_objects::{Loss, NodeView};
 use http::StatusCode;
 
 use super::NodeAdmin;
+use super::doctor::LOST_ADVICE;
 
 impl NodeAdmin {
     /// Nobody reads from a node that was replaced, and it cannot be called back.
@@ -19,6 +22,48 @@ impl NodeAdmin {
              without --replace, then `benteng node drain {old}` and `benteng node remove {old}`. If its disks are lost, stop it first"
         );
         Err(ApiError::new(StatusCode::CONFLICT, "node_runs", text))
+    }
+
+    /// A node that is only down still has its copies; once it is replaced nobody gets them.
+    pub(super) async fn check_copies_are_spare(&self, old: NodeId) -> Result<(), ApiError> {
+        let loss = self.objects.only_at(old).await?;
+        let what = match (loss.groups, loss.chunks) {
+            (0, 0) => return Ok(()),
+            (0, chunks) => format!("{chunks} chunks"),
+            (groups, 0) => format!("{groups} placement groups"),
+            (groups, chunks) => format!("{groups} placement groups and {chunks} chunks"),
+        };
+        let names = listed(&loss).map(|names| format!(". Objects: {names}")).unwrap_or_default();
+        let text = format!(
+            "node {old} may hold the only good copy of {what}, which a replacement gives up for good (nodes that an \
+             open token replaces do not count). Start it again and let repair end. Only if its disks are lost: \
+             say it again with --accept-loss{names}"
+        );
+        Err(ApiError::new(StatusCode::CONFLICT, "last_copy", text))
+    }
+
+    /// Adds the lost objects to a refusal: they keep every node in the site, and no waiting ends that.
+    pub(super) async fn removal_failed(&self, why: benteng_consensus::Error) -> ApiError {
+        // Other failures may be logged, and names never are.
+        let refused = matches!(why, benteng_consensus::Error::Rejected(Rejection::Invalid(_)));
+        let mut error = ApiError::from(why);
+        if refused && let Some(names) = self.lost_names().await {
+            error.message = format!(
+                "{error}. No node is removed while chunks have no good copy: {LOST_ADVICE}. Objects: {names}"
+            );
+        }
+        error
+    }
+
+    /// Objects with a chunk that has no good copy, for who manages nodes. The answer that they go with stands without them.
+    pub(super) async fn lost_names(&self) -> Option<String> {
+        match self.objects.lost().await {
+            Ok(loss) => listed(&loss),
+            Err(e) => {
+                tracing::warn!(error = %e, "lost objects cannot be named now");
+                None
+            }
+        }
     }
 
     /// Nobody speaks to a node that was removed: the others must be able to take its vote away without it.
@@ -42,4 +87,10 @@ impl NodeAdmin {
         );
         Err(ApiError::new(StatusCode::CONFLICT, "vote_needed", text))
     }
+}
+
+fn listed(loss: &Loss) -> Option<String> {
+    let names: Vec<String> = loss.names.iter().map(ToString::to_string).collect();
+    let more = if loss.more { " and maybe more" } else { "" };
+    (!names.is_empty()).then(|| format!("{}{more}", names.join(", ")))
 }

@@ -98,6 +98,7 @@ pub(super) fn scrub(view: &NodeView, now: SiteTime) -> Option<NodeScrub> {
     Some(NodeScrub {
         passes: scrub.ended,
         started: scrub.started.map(rfc3339),
+        started_seconds: scrub.started.map(|at| age(at, now)),
         scrubbed_bytes: scrub.bytes,
         total_bytes: scrub.total,
         last_finished: scrub.last_ended.map(rfc3339),

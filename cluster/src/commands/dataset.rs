@@ -173,6 +173,11 @@ impl Dataset {
             if let Some(last) = taken.last_mut() {
                 last.until = Some(delivered.clone());
             }
+            // The agency writes its ledger, and who rolls back may have rights to everybody's tables.
+            let own = format!("{}.", self.opd);
+            if let Some(other) = receipt.tables.iter().find(|stored| !stored.table.starts_with(&own)) {
+                bail!("{own}deliveries names {:?}, which is not in its schema; mend that row", other.table);
+            }
             let tables = receipt.tables.into_iter().map(|stored| stored.table).collect();
             taken.push(Delivery { delivered, until: None, tables });
         }

@@ -19,8 +19,8 @@ pub(crate) async fn run(global: &Global, verb: NodeVerb) -> Result<()> {
             let nodes: Vec<NodeStatus> = client.get(&["nodes"], &[]).await?;
             result(global.output, &nodes, |nodes| nodes_table(nodes))
         }
-        NodeVerb::Add { replace, valid } => {
-            let request = TokenRequest { valid_seconds: Some(valid * 60), replaces: replace };
+        NodeVerb::Add { replace, accept_loss, valid } => {
+            let request = TokenRequest { valid_seconds: Some(valid * 60), replaces: replace, accept_loss };
             let token: NewToken = client.post(&["tokens"], &request).await?;
             match global.output {
                 crate::cli::Output::Json => print(&format!("{}\n", serde_json::to_string_pretty(&token)?)),

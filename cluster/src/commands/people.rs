@@ -1,4 +1,4 @@
-//! `user create|list|delete`, `key create|list|delete`.
+//! `user create|password|list|delete`, `key create|list|delete`.
 
 use std::io::BufRead;
 
@@ -11,9 +11,9 @@ use crate::client::Client;
 use crate::output::{done, pairs, plain, result, table};
 
 pub(crate) async fn user(global: &Global, verb: UserVerb) -> Result<()> {
-    let client = Client::find(global)?;
     match verb {
         UserVerb::Create { name, roles, opd, password_stdin, inherit } => {
+            let client = Client::find(global)?;
             let password = if password_stdin { Some(first_line()?) } else { None };
             let request = UserRequest { name, roles, opd, password, inherit };
             let user: UserAnswer = client.post(&["users"], &request).await?;
@@ -25,8 +25,12 @@ pub(crate) async fn user(global: &Global, verb: UserVerb) -> Result<()> {
                 pairs(&lines)
             })
         }
+        UserVerb::Password { name, password_stdin, config } => {
+            let given = password_stdin.then(first_line).transpose()?;
+            super::password::run(global, &name, given, config.as_deref()).await
+        }
         UserVerb::List => {
-            let users: Vec<UserInfo> = all(&client, &["users"]).await?;
+            let users: Vec<UserInfo> = all(&Client::find(global)?, &["users"]).await?;
             result(global.output, &users, |users| {
                 let rows = users.iter().map(|user| {
                     vec![
@@ -42,7 +46,7 @@ pub(crate) async fn user(global: &Global, verb: UserVerb) -> Result<()> {
             })
         }
         UserVerb::Delete { name } => {
-            client.delete(&["users", &name], &[]).await?;
+            Client::find(global)?.delete(&["users", &name], &[]).await?;
             done(global.output, &format!("user {} deleted, and its access keys", plain(&name)))
         }
     }

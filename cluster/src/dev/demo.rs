@@ -69,8 +69,15 @@ pub(super) async fn run(site: &Site) -> Result<String> {
     }
     let password = site.root().dev_credential(ADMIN);
     let session =
-        Session::connect(LOCALHOST, site.first().sql, ADMIN, &password.password, "benteng", None).await?;
+        Session::connect(LOCALHOST, site.first().sql, ADMIN, &password.password, "benteng", None).await;
     let mut out = format!("{} sample files stored in s3://{BUCKET}\n\n", FILES.len());
+    let session = match session {
+        // A changed password stays, and must not keep the site from starting.
+        Err(error) if error.to_string().contains("password authentication failed") => {
+            return Ok(format!("{out}The password of {ADMIN} was changed: no sample query is asked.\n"));
+        }
+        session => session?,
+    };
     for (title, query) in QUESTIONS {
         out.push_str(&format!("{title}\n{}\n", show(&session, query).await?));
     }

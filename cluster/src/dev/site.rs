@@ -342,8 +342,9 @@ impl Site {
         if let Some(old) = replaces {
             tracing::info!(node = index, replaces = old, "the directory is empty: a replacement joins");
         }
-        let token: NewToken =
-            via.post(&["tokens"], &TokenRequest { valid_seconds: Some(600), replaces }).await?;
+        // What it alone held went with its directory.
+        let request = TokenRequest { valid_seconds: Some(600), replaces, accept_loss: replaces.is_some() };
+        let token: NewToken = via.post(&["tokens"], &request).await?;
         let config = config::load(Some(&self.config_file(index)))?;
         formation::join(&config, &self.root, via, &token.token, replaces).await?;
         Ok(())

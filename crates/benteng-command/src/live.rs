@@ -28,7 +28,7 @@ const TABLES: [(&str, &str, &str); 2] =
 const LOOK: Duration = Duration::from_millis(200);
 /// Listeners of a node.
 const LISTENERS: usize = 500;
-/// A listener comes back after this: who may listen is asked anew.
+/// A listener comes back after this. Whether its credential holds until then, the door asks.
 const WITHIN: Duration = Duration::from_secs(3600);
 /// Batches that are read at one time.
 const BATCHES: usize = 8;

@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use benteng_command::CommandCenter;
-use benteng_identity::{Identity, Principal};
+use benteng_identity::{Identity, Principal, ResetKey};
 use benteng_ingest::{Feeds, Files};
 use benteng_objects::Objects;
+use bytes::Bytes;
 use zeroize::Zeroizing;
 
 use crate::api::{
@@ -21,7 +22,7 @@ pub trait Admin: Send + Sync {
     /// How the site is, as of now, from committed facts and what this node sees.
     async fn status(&self) -> Result<SiteStatus, ApiError>;
     /// Checks the site and says what to do about each finding.
-    async fn doctor(&self) -> Result<DoctorReport, ApiError>;
+    async fn doctor(&self, names: ObjectNames) -> Result<DoctorReport, ApiError>;
     /// Nodes of the site, removed ones too.
     async fn nodes(&self) -> Result<Vec<NodeStatus>, ApiError>;
     /// Drains a node, or calls it back; answers how it is then.
@@ -34,8 +35,8 @@ pub trait Admin: Send + Sync {
     async fn scrub(&self, request: ScrubRequest) -> Result<Vec<ScrubBegun>, ApiError>;
     /// Makes a join token; it is shown once.
     async fn create_token(&self, request: TokenRequest) -> Result<NewToken, ApiError>;
-    /// Lets a node in; a token serves once.
-    async fn join(&self, request: JoinRequest) -> Result<JoinAnswer, ApiError>;
+    /// Lets a node in; a token serves once. Calls `proven` when the token is found good, before it is spent.
+    async fn join(&self, request: JoinRequest, proven: &(dyn Fn() + Sync)) -> Result<JoinAnswer, ApiError>;
 }
 
 /// Whether a node is to hold chunks.
@@ -45,6 +46,15 @@ pub enum Drain {
     Away,
     /// It takes part again.
     Back,
+}
+
+/// Whether an answer may name objects: who sees the site's status need not see its data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ObjectNames {
+    /// The caller manages nodes.
+    Shown,
+    /// Counts only.
+    Hidden,
 }
 
 /// What a caller brings to prove who it is. Wiped on drop.
@@ -60,11 +70,28 @@ pub enum Credential {
     },
 }
 
+/// Which credential a caller has shown, without its secret: enough to ask whether it still stands.
+pub enum Proof {
+    /// The access key of this id.
+    Key(String),
+    /// A user's password.
+    Password {
+        /// Whose.
+        user: String,
+        /// Another password, or another user of the name, has another one.
+        salt: Bytes,
+    },
+    /// The token that is derived from the root key.
+    Root,
+}
+
 /// Tells who a caller is.
 #[async_trait]
 pub trait AdminAuth: Send + Sync {
     /// The principal that the credential proves; `None` if it proves none. Secrets are compared in constant time.
-    async fn principal(&self, credential: Credential) -> Result<Option<Principal>, ApiError>;
+    async fn principal(&self, credential: Credential) -> Result<Option<(Principal, Proof)>, ApiError>;
+    /// Whom a credential that was proven stands for now, as a quorum confirms; `None`: nobody. Derives nothing.
+    async fn holder(&self, proof: &Proof) -> Result<Option<Principal>, ApiError>;
 }
 
 /// Whether the node serves requests now.
@@ -87,6 +114,8 @@ pub struct Services {
     pub objects: Objects,
     /// Users and access keys.
     pub identity: Identity,
+    /// Tells the holder of the root key, who may reset passwords.
+    pub reset_key: Arc<ResetKey>,
     /// The Iceberg REST catalogue; `None` where there is no lake.
     pub iceberg: Option<Arc<Iceberg>>,
     /// Files of agencies; `None` where there is no lake.

@@ -1,10 +1,12 @@
 //! Bodies of requests and answers, as JSON. Fields are only ever added.
 
+mod password; // changing and resetting one
 mod scrub; // reading every byte again
 
 use benteng_meta::ids::SiteTime;
 use serde::{Deserialize, Serialize};
 
+pub use password::*;
 pub use scrub::*;
 
 /// Site time as RFC 3339 in UTC, with microseconds; the number itself if no calendar names it.
@@ -205,6 +207,9 @@ pub struct TokenRequest {
     /// The node that the joiner replaces.
     #[serde(default)]
     pub replaces: Option<u64>,
+    /// Whether what only that node holds may be given up. Not sent unless set: older nodes would refuse it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept_loss: bool,
 }
 
 /// A join token: the only time that it is shown.

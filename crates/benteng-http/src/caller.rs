@@ -2,49 +2,87 @@
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::FromRequestParts;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use benteng_identity::{Action, Principal, Resource, authorize};
+use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, header};
-use tokio::sync::Semaphore;
+use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
-use crate::{AdminAuth, ApiError, Credential};
+use crate::body::{JSON_MAX, parse, whole};
+use crate::door::Visit;
+use crate::{AdminAuth, ApiError, Credential, Proof};
 
-/// Credentials that are checked at one time: a password costs 10 ms of a core, and guessing
-/// must not take all cores. Further ones wait.
-const CHECKS_MAX: usize = 4;
 /// Longer headers are refused unread.
 const HEADER_MAX: usize = 4096;
 
-/// Checks credentials; held by the router.
+/// Checks credentials; held by the router. Extracted from a request, it keeps the seat of whom it admits.
 #[derive(Clone)]
 pub(crate) struct Gate {
     auth: Arc<dyn AdminAuth>,
-    checks: Arc<Semaphore>,
+    visit: Option<Arc<Visit>>,
 }
 
 impl Gate {
     pub(crate) fn new(auth: Arc<dyn AdminAuth>) -> Gate {
-        Gate { auth, checks: Arc::new(Semaphore::new(CHECKS_MAX)) }
+        Gate { auth, visit: None }
     }
 
-    /// The principal of a request; one without `Authorization` is anonymous.
+    /// The caller of a request.
     ///
-    /// Errors: 400 for a header that does not parse; 401 for a credential that proves nothing.
-    pub(crate) async fn principal(&self, headers: &HeaderMap) -> Result<Principal, ApiError> {
-        let Some(credential) = credential(headers)? else { return Ok(Principal::anonymous()) };
-        let _turn = self.checks.acquire().await.map_err(|_| ApiError::unavailable("the door is closing"))?;
-        match self.auth.principal(credential).await? {
-            Some(principal) => Ok(principal),
-            None => {
-                metrics::counter!("benteng_http_logins_refused_total").increment(1);
-                Err(unauthenticated("the token, or the user name and password, are wrong"))
-            }
+    /// Errors: 400 for a header that does not parse; 401 for none, and for a credential that proves nothing.
+    pub(crate) async fn caller(&self, headers: &HeaderMap) -> Result<Caller, ApiError> {
+        let how = "send a credential: `Authorization: Bearer TOKEN`, or user and password by Basic";
+        let shown = credential(headers)?.ok_or_else(|| unauthenticated(how))?;
+        let (who, proof) = self.prove(shown).await?;
+        Ok(self.admit(who, proof))
+    }
+
+    /// Whom a credential proves, and by what. Errors: 401.
+    pub(crate) async fn prove(&self, shown: Credential) -> Result<(Principal, Proof), ApiError> {
+        let proven = self.auth.principal(shown).await?;
+        proven.ok_or_else(|| refused("the token, or the user name and password, are wrong"))
+    }
+
+    /// Lets in who is proven: its connection stays until it is answered.
+    pub(crate) fn admit(&self, who: Principal, proof: Proof) -> Caller {
+        self.keep();
+        Caller(who, Standing { auth: self.auth.clone(), proof })
+    }
+
+    /// Keeps the seat until the answer is sent: only for who has proved something.
+    pub(crate) fn keep(&self) {
+        if let Some(visit) = &self.visit {
+            visit.keep();
         }
     }
+}
+
+impl<S: Sync> FromRequestParts<S> for Gate {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Gate, ApiError> {
+        let gate = parts.extensions.get::<Gate>();
+        let gate = gate.ok_or_else(|| ApiError::internal("the router holds no gate"))?;
+        Ok(Gate { auth: gate.auth.clone(), visit: parts.extensions.get::<Arc<Visit>>().cloned() })
+    }
+}
+
+/// Counts a login as refused (401).
+pub(crate) fn refused(message: &str) -> ApiError {
+    metrics::counter!("benteng_http_logins_refused_total").increment(1);
+    unauthenticated(message)
+}
+
+/// Known here, but by no quorum (503).
+pub(crate) fn unconfirmed() -> ApiError {
+    ApiError::unavailable(
+        "the site has no quorum that could confirm who you are; until then only its status can be seen",
+    )
 }
 
 fn unauthenticated(message: &str) -> ApiError {
@@ -76,32 +114,63 @@ pub(crate) fn credential(headers: &HeaderMap) -> Result<Option<Credential>, ApiE
     Err(bad())
 }
 
-/// The caller of a request. Every handler asks it before it does anything.
-pub(crate) struct Caller(pub(crate) Principal);
+/// The caller of a request. Every handler asks it before it does anything. Never anonymous: for nobody, nothing is
+/// read or looked up.
+pub(crate) struct Caller(pub(crate) Principal, Standing);
+
+/// What it takes to ask about a caller again.
+struct Standing {
+    auth: Arc<dyn AdminAuth>,
+    proof: Proof,
+}
 
 impl Caller {
-    /// Lets the caller do `action` on `on`, or fails: 401 for nobody, 403 for somebody.
+    /// Lets the caller do `action` on `on`, or fails: 403; 503 without a quorum.
     pub(crate) fn may(&self, action: Action, on: Resource<'_>) -> Result<(), ApiError> {
         match authorize(&self.0, action, on) {
             Ok(()) => Ok(()),
-            Err(_) if self.0.is_anonymous() => Err(unauthenticated(
-                "send a credential: `Authorization: Bearer TOKEN`, or user and password by Basic",
-            )),
-            Err(_) if !self.0.confirmed => Err(ApiError::unavailable(
-                "the site has no quorum that could confirm who you are; until then only its status can be seen",
-            )),
+            Err(_) if !self.0.confirmed => Err(unconfirmed()),
             Err(denied) => Err(denied.into()),
         }
+    }
+
+    /// By what it was proven.
+    pub(crate) fn proof(&self) -> &Proof {
+        &self.1.proof
+    }
+
+    /// Fails (401) unless the same credential has the same rights still. Asked after every body: when that ends is up
+    /// to its sender.
+    pub(crate) async fn still_stands(&self) -> Result<(), ApiError> {
+        let now = self.1.auth.holder(&self.1.proof).await?;
+        if now.as_ref() == Some(&self.0) {
+            return Ok(());
+        }
+        Err(refused("the credential or its rights changed while the request came; nothing was done"))
+    }
+
+    /// Reads a body of a caller who still stands at its end. Errors: 401, 408, 413, 503.
+    pub(crate) async fn bytes(&self, body: Body, bytes_max: usize) -> Result<Bytes, ApiError> {
+        let bytes = whole(body, bytes_max).await?;
+        if !self.0.confirmed {
+            return Err(unconfirmed());
+        }
+        self.still_stands().await?;
+        Ok(bytes)
+    }
+
+    /// As [`Caller::bytes`], for JSON.
+    pub(crate) async fn json<T: DeserializeOwned>(&self, body: Body) -> Result<T, ApiError> {
+        parse(&self.bytes(body, JSON_MAX).await?)
     }
 }
 
 impl<S: Sync> FromRequestParts<S> for Caller {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Caller, ApiError> {
-        let gate = parts.extensions.get::<Gate>().cloned();
-        let gate = gate.ok_or_else(|| ApiError::internal("the router holds no gate"))?;
-        Ok(Caller(gate.principal(&parts.headers).await?))
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Caller, ApiError> {
+        let gate = Gate::from_request_parts(parts, state).await?;
+        gate.caller(&parts.headers).await
     }
 }
 

@@ -1,11 +1,12 @@
 //! Socket, TLS, connections, stopping.
 
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
-use benteng_host::{AnswerBody, Clock, Host, Listener, Patient, Seat, Seats, Stream, Task};
+use axum::body::Body;
+use benteng_host::{Busy, Clock, Host, Listener, Patient, Seat, Seats, Stream, Task};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
@@ -44,8 +45,8 @@ pub struct Options {
     pub listen: String,
     /// TLS; `None`: plain HTTP, for loopback only.
     pub tls: Option<Arc<rustls::ServerConfig>>,
-    /// Connections at one time. One more lets go of the one that has been idle the longest; with a request under way
-    /// on each of them it waits.
+    /// Connections at one time. One more lets go of the one that has been idle the longest; with a proven caller's
+    /// request under way on each of them it waits.
     pub connections_max: usize,
 }
 
@@ -256,7 +257,7 @@ async fn until_end<C: Future<Output = hyper::Result<()>>>(
                 Some(ended) => ended,
                 // A request came in between: it is the last one.
                 None if seat.is_busy() => connection.await,
-                // Silent, or in the middle of a request's head, for ever perhaps.
+                // Silent, or in the middle of a request that proves nobody, for ever perhaps.
                 None => Ok(()),
             }
         }
@@ -278,6 +279,19 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Beside 
     }
 }
 
+/// One request on its seat. That counts as idle until the caller is proven: strangers lock nobody out (I7).
+pub(crate) struct Visit {
+    pub(crate) seat: Arc<Seat>,
+    kept: OnceLock<Busy>,
+}
+
+impl Visit {
+    /// Keeps the seat until the answer is sent.
+    pub(crate) fn keep(&self) {
+        self.kept.get_or_init(|| self.seat.busy());
+    }
+}
+
 /// Answers the requests of one connection.
 struct Answering {
     router: TowerToHyperService<Router>,
@@ -285,12 +299,22 @@ struct Answering {
 }
 
 impl Service<hyper::Request<Incoming>> for Answering {
-    type Response = hyper::Response<AnswerBody<axum::body::Body>>;
+    type Response = hyper::Response<Body>;
     type Error = std::convert::Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Self::Error>>;
 
-    fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
-        let (busy, answering) = (self.seat.busy(), self.router.call(request));
-        Box::pin(async move { Ok(answering.await?.map(|body| busy.until_sent(body))) })
+    fn call(&self, mut request: hyper::Request<Incoming>) -> Self::Future {
+        // Idle anew: all others that are idle go first.
+        drop(self.seat.busy());
+        let visit = Arc::new(Visit { seat: self.seat.clone(), kept: OnceLock::new() });
+        request.extensions_mut().insert(visit.clone());
+        let answering = self.router.call(request);
+        Box::pin(async move {
+            let answer = answering.await?;
+            if visit.kept.get().is_none() {
+                return Ok(answer);
+            }
+            Ok(answer.map(|body| Body::new(visit.seat.busy().until_sent(body))))
+        })
     }
 }

@@ -4,6 +4,7 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use benteng_identity::Denied;
 use benteng_meta::{LakeRejection, Rejection};
+use benteng_objects::BodyError;
 use http::{HeaderValue, StatusCode, header};
 
 use crate::api::{ErrorBody, ErrorDetail};
@@ -194,6 +195,7 @@ impl From<benteng_lake::Error> for ApiError {
                 ApiError::new(status, code, rejection)
             }
             E::Conflict { .. } => ApiError::new(StatusCode::CONFLICT, "conflict", error),
+            E::TooLarge { .. } => ApiError::bad_request(error),
             E::Memory(_) | E::Limit { .. } | E::Timeout { .. } | E::SpillFull { .. } => {
                 ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "limit", error)
             }
@@ -239,6 +241,7 @@ impl From<benteng_objects::Error> for ApiError {
             E::Rejected(rejection) => return rejection.into(),
             E::NotModified { .. } => (StatusCode::NOT_MODIFIED, "not_modified"),
             E::RangeUnsatisfiable { .. } => (StatusCode::RANGE_NOT_SATISFIABLE, "range"),
+            E::Body(BodyError::Slow(_)) => (StatusCode::REQUEST_TIMEOUT, "too_slow"),
             E::Body(_) => (StatusCode::BAD_REQUEST, "body"),
             E::Length { .. } => (StatusCode::BAD_REQUEST, "length"),
             E::Digest { .. } => (StatusCode::BAD_REQUEST, "digest"),

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse, Response};
 use axum::routing::any;
-use axum::{Extension, Json, Router};
+use axum::{Json, Router};
 use benteng_host::Clock;
 use benteng_identity::{Identity, Secret};
 use benteng_lake::{QueryRuntime, Tables, Viewer};
@@ -88,11 +88,7 @@ pub(crate) fn routes(node: Arc<Iceberg>) -> Router {
         .with_state(Arc::new(Shared { node, tokens }))
 }
 
-async fn answer(
-    State(shared): State<Arc<Shared>>,
-    Extension(gate): Extension<Gate>,
-    request: Request,
-) -> Response {
+async fn answer(State(shared): State<Arc<Shared>>, gate: Gate, request: Request) -> Response {
     let reads = matches!(*request.method(), Method::GET | Method::HEAD);
     let runtime = shared.node.runtime.clone();
     let answered = runtime.run(handle(shared, gate, request)).await.unwrap_or_else(|_| {
@@ -113,9 +109,10 @@ async fn handle(shared: Arc<Shared>, gate: Gate, request: Request) -> Answer {
             _ => Err(no_such_endpoint(&parts.method)),
         };
     }
-    let viewer = login::viewer(&shared, &gate, &parts.headers).await?;
+    let caller = login::caller(&shared, &gate, &parts.headers).await?;
     let query = names::pairs(parts.uri.query().unwrap_or_default())?.into_iter().collect();
-    let body = bytes(body).await?;
+    let body = caller.bytes(body, BODY_MAX).await?;
+    let viewer = Viewer(Arc::new(caller.0));
     let call = &Call { shared, viewer, headers: parts.headers, query, body };
     match (parts.method.as_str(), &steps[..]) {
         ("GET", ["v1", "config"]) => Ok(config::answer(call)),
@@ -182,11 +179,6 @@ impl Call {
         serde_json::from_slice(&self.body)
             .map_err(|e| Fault::bad_request(format!("the body is not the JSON expected here: {e}")))
     }
-}
-
-async fn bytes(body: axum::body::Body) -> Result<Bytes, Fault> {
-    let read = axum::body::to_bytes(body, BODY_MAX).await;
-    read.map_err(|_| Fault::bad_request(format!("the body broke off or exceeds {BODY_MAX} bytes")))
 }
 
 fn json(body: &impl Serialize) -> Response {

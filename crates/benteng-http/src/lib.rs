@@ -11,6 +11,7 @@
 
 mod admin; // what this door asks of its node
 pub mod api; // bodies of requests and answers
+mod body; // bodies that are read whole
 mod caller; // who asks: bearer tokens, passwords
 mod door; // socket, TLS, connections, stopping
 mod error; // what failed, as a status and a body
@@ -20,6 +21,6 @@ mod iceberg; // the Iceberg REST catalogue
 mod routes; // paths and their handlers
 
 pub use self::iceberg::Iceberg;
-pub use admin::{Admin, AdminAuth, Credential, Drain, Readiness, Services};
+pub use admin::{Admin, AdminAuth, Credential, Drain, ObjectNames, Proof, Readiness, Services};
 pub use door::{HttpDoor, Options};
 pub use error::{ApiError, Error};

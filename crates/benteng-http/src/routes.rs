@@ -7,6 +7,7 @@ mod events; // messages for the command centre
 mod health; // liveness, readiness, metrics
 mod ingest; // files of agencies
 mod otlp; // OpenTelemetry's exporters, over HTTP and gRPC
+mod password; // changing and resetting one
 mod people; // users and access keys
 mod site; // status, doctor, nodes, join
 mod telemetry; // senders that never stop
@@ -19,17 +20,15 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 use benteng_host::{Random, random_u64};
-use bytes::Bytes;
 use futures::FutureExt;
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::de::DeserializeOwned;
 use tracing::Instrument;
 
+use crate::body::{JSON_MAX, parse, whole};
 use crate::caller::Gate;
 use crate::{ApiError, Services};
 
-/// Bytes of a JSON request body; none of ours comes near.
-const JSON_MAX: usize = 64 * 1024;
 /// Lines of one page of a listing.
 const PAGE_MAX: usize = 1000;
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
@@ -40,6 +39,7 @@ pub(crate) fn router(services: &Services, random: Arc<dyn Random>) -> Router {
     let mut admin = Router::new()
         .merge(site::routes(services.admin.clone()))
         .merge(buckets::routes(services.objects.clone()))
+        .merge(password::routes(services))
         .merge(people::routes(services.identity.clone(), random.clone()));
     if let Some(files) = &services.files {
         admin = admin.merge(ingest::routes(files.clone()));
@@ -101,17 +101,9 @@ async fn around(State(random): State<Arc<dyn Random>>, request: Request, next: N
     response
 }
 
-/// Reads a JSON body of at most [`JSON_MAX`] bytes.
+/// Reads the JSON body of a request that has no caller; all others go through `Caller::json`.
 async fn json<T: DeserializeOwned>(body: axum::body::Body) -> Result<T, ApiError> {
-    let bytes: Bytes = axum::body::to_bytes(body, JSON_MAX).await.map_err(|_| {
-        ApiError::new(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "too_large",
-            format!("the body broke off or exceeds {JSON_MAX} bytes"),
-        )
-    })?;
-    serde_json::from_slice(&bytes)
-        .map_err(|e| ApiError::bad_request(format!("the body is not the JSON expected here: {e}")))
+    parse(&whole(body, JSON_MAX).await?)
 }
 
 /// The limit of a page: what was asked for, within bounds.

@@ -4,6 +4,11 @@ use benteng_meta::Role;
 
 use crate::{Action, Principal, Resource};
 
+/// Schemas that the site writes to, or goes by: nobody gets one by being first.
+pub const SITE_SCHEMAS: [&str; 3] = ["command_center", "network", "reference"];
+/// Buckets that the site puts everybody's files in: their owner would read them all.
+const SITE_BUCKETS: [&str; 3] = ["lake", "satu-data-archive", "satu-data-inbox"];
+
 /// What a role may do with an action.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Grant {
@@ -35,6 +40,7 @@ pub struct Denied {
 pub fn authorize(who: &Principal, action: Action, on: Resource<'_>) -> Result<(), Denied> {
     let may = |role: &Role| match grant(*role, action) {
         Grant::No => false,
+        Grant::Own if is_reserved(action, on) => false,
         Grant::Own => match on.owner() {
             // Nobody owns nothing: a bucket whose owner is called "anonymous" is not everybody's.
             Some(owner) => (owner == who.name || is_at_home(*role, on)) && !who.is_anonymous(),
@@ -48,6 +54,12 @@ pub fn authorize(who: &Principal, action: Action, on: Resource<'_>) -> Result<()
         return Ok(());
     }
     Err(Denied { principal: who.name.clone(), action, resource: on.to_string() })
+}
+
+/// Whether it would make one of the site's buckets somebody's own.
+fn is_reserved(action: Action, on: Resource<'_>) -> bool {
+    action == Action::CreateBucket
+        && matches!(on, Resource::Bucket { name, .. } if SITE_BUCKETS.contains(&name))
 }
 
 /// Whether it is the schema, or in the schema, that those of a role share: all of it is their own, whoever created it.

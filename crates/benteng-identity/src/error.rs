@@ -16,8 +16,8 @@ pub enum Error {
     /// The local state cannot be read.
     #[error(transparent)]
     State(#[from] benteng_meta::Error),
-    /// The name stands for callers without a login.
-    #[error("{0:?} stands for callers without a login; choose another user name")]
+    /// The name stands for callers without a login, or for the site.
+    #[error("{0:?} stands for callers without a login, or for the site itself; choose another user name")]
     ReservedName(String),
     /// A user without a role could do nothing, and one with `publik` is nobody.
     #[error("user {0:?} needs at least one role other than publik")]

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
-use benteng_consensus::{Group, View};
-use benteng_host::{Host, compute, random_array, sleep, timeout};
+use benteng_consensus::Group;
+use benteng_host::{Host, random_array, sleep, timeout};
 use benteng_meta::ids::SiteTime;
 use benteng_meta::{AccessKeyRow, Command, Mark, Role, Scram, UserRow, key, query};
 use bytes::Bytes;
 use zeroize::Zeroizing;
 
-use crate::{ANONYMOUS, Error, ITERATIONS_DEFAULT, Principal, Result, Secret, estate, make_scram, scram};
+use crate::derivations::Derivations;
+use crate::{
+    ANONYMOUS, Error, ITERATIONS_DEFAULT, Principal, Result, SITE, Secret, estate, make_scram, scram,
+};
 
 /// Access key ids are this and so many letters: 90 bits.
 const ID_PREFIX: &str = "BT";
@@ -27,6 +30,8 @@ const SECRET_LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqr
 pub struct Identity {
     group: Group,
     host: Host,
+    logins: Derivations,
+    new_passwords: Derivations,
     for_operators: bool,
 }
 
@@ -74,13 +79,19 @@ pub struct AccessKey {
 impl Identity {
     /// The identities that `group` holds.
     pub fn new(group: Group, host: Host) -> Identity {
-        Identity { group, host, for_operators: false }
+        let (logins, new_passwords) = (Derivations::for_logins(), Derivations::for_new_passwords());
+        Identity { group, host, logins, new_passwords, for_operators: false }
+    }
+
+    /// With a queue of its own for [`Identity::login`]: strangers at one door keep nobody waiting at another (I7).
+    pub fn for_door(self) -> Identity {
+        Identity { logins: Derivations::for_logins(), ..self }
     }
 
     /// For the door of operators: without a quorum, when they are needed most, they are told apart by what this node
     /// knew last, and may see how the site is and nothing else ([`Principal::confirmed`]).
     pub fn for_operators(self) -> Identity {
-        Identity { for_operators: true, ..self }
+        Identity { for_operators: true, ..self.for_door() }
     }
 
     /// Whose access key this is, and its secret, with which the door checks the signature.
@@ -110,8 +121,9 @@ impl Identity {
     }
 
     /// Checks a password; `None` if it is wrong or the user cannot log in. Takes as long either way.
-    /// The derivation runs on `Tasks::blocking`.
-    pub async fn password(&self, user: &str, password: &str) -> Result<Option<Principal>> {
+    /// The derivation runs on `Tasks::blocking`, when it is its turn.
+    /// With the user comes the salt of the password that was checked: a session keeps it for [`Identity::still`].
+    pub async fn login(&self, user: &str, password: &str) -> Result<Option<(Principal, Bytes)>> {
         let found = self.scram(user).await?;
         let (who, verifier) = match found {
             Some((who, verifier)) => (Some(who), verifier),
@@ -123,10 +135,37 @@ impl Identity {
             }
         };
         let password = Zeroizing::new(password.to_owned());
-        let right =
-            compute(self.host.tasks.as_ref(), "password check", move || scram::verify(&password, &verifier))
-                .await?;
-        Ok(who.filter(|_| right))
+        let salt = verifier.salt.clone();
+        let check = move || scram::verify(&password, &verifier);
+        let right = self.logins.run(self.host.tasks.as_ref(), check).await?;
+        let who = match who.filter(|_| right) {
+            // The wait for a turn may have outlasted what was known.
+            Some(who) if who.confirmed => self.still(user, &salt).await?,
+            other => other,
+        };
+        Ok(who.map(|who| (who, salt)))
+    }
+
+    /// Who a user is now that has proved the password of this salt. `None`: it is deleted or disabled, its password is
+    /// another, or the name is another's. Costs no derivation.
+    pub async fn still(&self, user: &str, salt: &[u8]) -> Result<Option<Principal>> {
+        Ok(self.scram(user).await?.filter(|(_, now)| now.salt == salt).map(|(who, _)| who))
+    }
+
+    /// The salt of a user's password as of now, a disabled one's too; empty if there is no password, or no user.
+    pub async fn salt(&self, user: &str) -> Result<Bytes> {
+        let view = self.group.read().await?;
+        let row = query::get::<UserRow>(view.as_ref(), &key::user(user))?;
+        Ok(row.and_then(|row| row.scram).map(|scram| scram.salt).unwrap_or_default())
+    }
+
+    /// Replaces the password whose salt is `was`; returns when no node takes that one any more. Whoever calls has made
+    /// sure that no member lacks [`benteng_meta::Revision::PASSWORDS_SET`].
+    ///
+    /// Errors: `BadPassword`; `Site(Rejected(NoSuchUser | Invalid))`, the latter if the salt is another by now.
+    pub async fn set_password(&self, user: &str, was: Bytes, password: &str) -> Result<()> {
+        let scram = self.derive(password).await?;
+        self.revoke(Command::SetPassword { name: user.to_owned(), was, scram }).await
     }
 
     /// A user by name; `None` if there is none or it is disabled.
@@ -145,7 +184,7 @@ impl Identity {
         opd: Option<String>,
         password: Option<&str>,
     ) -> Result<()> {
-        if name == ANONYMOUS {
+        if [ANONYMOUS, SITE].contains(&name) {
             return Err(Error::ReservedName(name.to_owned()));
         }
         check_roles(name, &roles)?;
@@ -245,15 +284,19 @@ impl Identity {
         look: impl Fn(&dyn benteng_host::KvView, bool) -> benteng_meta::Result<Option<T>>,
     ) -> Result<Option<T>> {
         let asked = self.group.recent(KNOWN_FOR);
-        let (recent, confirmed): (View, bool) = if self.for_operators {
-            match timeout(&*self.host.clock, OPERATORS_WAIT, asked).await {
-                Ok(Ok(view)) => (view, true),
-                Ok(Err(_)) | Err(_) => (self.group.local()?, false),
+        let recent = if self.for_operators {
+            let answer = timeout(&*self.host.clock, OPERATORS_WAIT, asked).await;
+            match answer.unwrap_or_else(|_| Err(unconfirmed())) {
+                Ok(view) => view,
+                // The quorum is not waited for twice; who is not known here may be known there.
+                Err(why) => {
+                    return look(self.group.local()?.as_ref(), false)?.map(Some).ok_or(Error::Site(why));
+                }
             }
         } else {
-            (asked.await?, true)
+            asked.await?
         };
-        if let Some(found) = look(recent.as_ref(), confirmed)? {
+        if let Some(found) = look(recent.as_ref(), true)? {
             return Ok(Some(found));
         }
         let current = self.group.read().await?;
@@ -267,7 +310,7 @@ impl Identity {
         let salt = random_array(self.host.random.as_ref());
         let password = Zeroizing::new(password.to_owned());
         let work = move || make_scram(&password, salt, ITERATIONS_DEFAULT);
-        Ok(compute(self.host.tasks.as_ref(), "password derivation", work).await?)
+        Ok(self.new_passwords.run(self.host.tasks.as_ref(), work).await?)
     }
 
     async fn command(&self, command: Command) -> Result<()> {
@@ -290,6 +333,11 @@ impl Identity {
         let bytes = Zeroizing::new(random_array::<N>(self.host.random.as_ref()));
         Zeroizing::new(bytes.iter().map(|b| char::from(alphabet[usize::from(*b) % alphabet.len()])).collect())
     }
+}
+
+fn unconfirmed() -> benteng_consensus::Error {
+    let waited_ms = u64::try_from(OPERATORS_WAIT.as_millis()).unwrap_or(u64::MAX);
+    benteng_consensus::Error::Unavailable { waited_ms, why: "nobody confirms who you are".to_owned() }
 }
 
 /// Whether a text has the form of an access key id.

@@ -4,6 +4,8 @@ use benteng_meta::Role;
 
 /// The name of a caller that did not log in. No user may bear it.
 pub const ANONYMOUS: &str = "anonymous";
+/// The name under which the site itself acts, and owns tables. No user may bear it.
+pub const SITE: &str = "benteng";
 
 /// A caller: a user that proved who it is, or nobody.
 #[derive(Clone, Debug, PartialEq, Eq)]

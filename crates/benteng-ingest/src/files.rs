@@ -282,7 +282,7 @@ impl Files {
 }
 
 /// The name of a schema or dataset: lower case, `_` for `-`.
-fn identifier(what: &'static str, name: &str) -> Result<String> {
+pub(crate) fn identifier(what: &'static str, name: &str) -> Result<String> {
     let plain = name.replace('-', "_").to_ascii_lowercase();
     let fits = plain.starts_with(|c: char| c.is_ascii_lowercase())
         && plain.len() <= 60

@@ -1,6 +1,7 @@
 //! Files that are dropped by S3: `satu-data-inbox/<agency>/<file>` becomes tables, and a letter about it lies beside it.
 //! Who may write to the bucket speaks for all agencies there.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use benteng_consensus::Group;
@@ -14,6 +15,7 @@ use futures::TryStreamExt;
 use futures::future::BoxFuture;
 use tokio::time::sleep;
 
+use crate::files::identifier;
 use crate::{Error, Files, Handed, Receipt, Result, Status};
 
 /// Where files are dropped.
@@ -59,13 +61,22 @@ impl Files {
     async fn empty_inbox(&self) -> Result<()> {
         let bucket = self.bucket(INBOX).await?;
         let mut after = ListAfter::Start;
+        // Agencies of which a file has failed: their later ones must not overtake it.
+        let mut waiting = HashSet::new();
         loop {
             let options = ListOptions { after, limit: FILES, ..ListOptions::default() };
             let page = self.objects.list(&bucket, &options).await?;
             for line in &page.lines {
                 let Listed::Row(key, row) = line else { continue };
-                if let Some(dropped) = Dropped::of(key) {
-                    self.take(&bucket, &dropped, &Match::Tags(vec![row.etag])).await?;
+                let Some(dropped) = Dropped::of(key) else { continue };
+                let agency = identifier("agency", dropped.opd).unwrap_or_else(|_| dropped.opd.to_owned());
+                if waiting.contains(&agency) {
+                    continue;
+                }
+                if let Err(e) = self.take(&bucket, &dropped, &Match::Tags(vec![row.etag])).await {
+                    let Dropped { opd, name, .. } = dropped;
+                    tracing::warn!(error = %e, opd, file = name, "a dropped file waits, and its agency's later ones");
+                    waiting.insert(agency);
                 }
             }
             match page.lines.last() {

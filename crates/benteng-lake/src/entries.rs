@@ -148,7 +148,11 @@ fn schema(oid: u32, name: &str, owner: &str, comment: Option<&str>) -> SchemaEnt
 
 /// Columns with what people say of them.
 fn described(schema: &iceberg::spec::Schema) -> Result<SchemaRef> {
-    let columns = seen(schema)?;
+    let columns = match seen(schema) {
+        // One table that cannot be read must not hide all others.
+        Err(crate::Error::TooLarge { .. }) => return Ok(Arc::new(Schema::empty())),
+        columns => columns?,
+    };
     let comment = |(field, column): (&FieldRef, &NestedFieldRef)| match &column.doc {
         Some(doc) => {
             let mut field = field.as_ref().clone();

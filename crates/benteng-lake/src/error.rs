@@ -67,6 +67,12 @@ pub enum Error {
         /// How many it may have.
         limit: usize,
     },
+    /// An argument asks for a value or a type beyond what any query may make.
+    #[error("{what}; ask for less")]
+    TooLarge {
+        /// Which, and the bound.
+        what: String,
+    },
     /// Memory of the query or of all queries together is used up.
     #[error("the query needs more memory: {0}")]
     Memory(String),

@@ -18,10 +18,12 @@ use datafusion::catalog::{
 use datafusion::datasource::file_format::FileFormat;
 use datafusion::datasource::file_format::json::JsonFormat;
 use datafusion::datasource::listing::PartitionedFile;
-use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder};
+use datafusion::datasource::physical_plan::{FileGroup, FileScanConfigBuilder, ParquetSource};
+use datafusion::datasource::source::DataSourceExec;
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::Result as EngineResult;
 use datafusion::execution::SessionState;
+use datafusion::execution::context::SQLOptions;
 use datafusion::execution::object_store::ObjectStoreUrl;
 use datafusion::logical_expr::{Expr, LogicalPlan, TableProviderFilterPushDown, TableType};
 use datafusion::physical_expr_adapter::DefaultPhysicalExprAdapterFactory;
@@ -33,6 +35,7 @@ use futures::TryStreamExt;
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 
+use crate::footer::Readers;
 use crate::glob::Pattern;
 use crate::session::{Catalogs, planned};
 use crate::{Error, Result, Walk, multiset, nan};
@@ -123,7 +126,14 @@ impl<F: Fn(usize) -> String> VisitorMut for Taker<F> {
 }
 
 /// Plans the query of a view: its files are opened with the rights of whoever reads it.
+///
+/// Errors: `NotSupported` for all but a query: other engines store any text, and it would write with those rights.
 pub(crate) async fn plan(mut state: SessionState, mut query: Statement) -> Result<LogicalPlan> {
+    let refused =
+        || Error::NotSupported { what: "a view that is no query".to_owned(), instead: "use SELECT" };
+    if !matches!(query, Statement::Query(_)) {
+        return Err(refused());
+    }
     let name = |n: usize| format!("read_{n}");
     let calls = take_calls(&mut query, name)?;
     if !calls.is_empty() {
@@ -135,7 +145,11 @@ pub(crate) async fn plan(mut state: SessionState, mut query: Statement) -> Resul
         let (shared, private) = (Arc::clone(state.catalog_list()), Arc::new(private));
         state.register_catalog_list(Arc::new(Catalogs { shared, private }));
     }
-    Ok(multiset::counted(planned(&state, query).await?)?)
+    let plan = planned(&state, query).await?;
+    // `SELECT … INTO` is a query to the parser.
+    let reads = SQLOptions::new().with_allow_ddl(false).with_allow_dml(false).with_allow_statements(false);
+    reads.verify_plan(&plan).map_err(|_| refused())?;
+    Ok(multiset::counted(plan)?)
 }
 
 /// Looks the files of a call up, infers their columns, and makes a table of them. The set of
@@ -243,7 +257,11 @@ impl TableProvider for FilesTable {
         let whole = json
             .filter(|json| !json.is_newline_delimited())
             .map(|_| Partitioning::UnknownPartitioning(groups.len()));
-        let source = self.format.file_source(TableSchema::from(Arc::clone(&self.schema)));
+        let mut source = self.format.file_source(TableSchema::from(Arc::clone(&self.schema)));
+        let store = state.runtime_env().object_store(&self.store_url)?;
+        if let Some(parquet) = source.downcast_ref::<ParquetSource>().cloned() {
+            source = Arc::new(parquet.with_parquet_file_reader_factory(Arc::new(Readers::new(state, store))));
+        }
         let config = FileScanConfigBuilder::new(self.store_url.clone(), source)
             .with_file_groups(groups)
             .with_projection_indices(projection.cloned())?
@@ -255,6 +273,10 @@ impl TableProvider for FilesTable {
                 |_| true,
             )))
             .build();
+        // Its format would put the engine's readers in place of ours.
+        if config.file_source().downcast_ref::<ParquetSource>().is_some() {
+            return Ok(DataSourceExec::from_data_source(config));
+        }
         self.format.create_physical_plan(state, config).await
     }
 }

@@ -13,6 +13,7 @@ use datafusion::datasource::file_format::parquet::ParquetFormat;
 use object_store::memory::InMemory;
 use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt};
 
+use crate::footer::Readers;
 use crate::{Error, Result};
 
 /// Bytes of a file that are looked at to infer its columns.
@@ -76,7 +77,7 @@ impl Format {
                 // Moments of Spark and Impala in their whole range: nanoseconds end in 2262, and wrap silently.
                 let format = ParquetFormat::default().with_coerce_int96(Some("us".to_owned()));
                 let files = &files[..files.len().min(FOOTERS)];
-                let schema = format.infer_schema(state, store, files).await?;
+                let schema = Readers::new(state, Arc::clone(store)).columns(files).await?;
                 (Arc::new(format), schema)
             }
             Format::Csv(options) => {

@@ -1,6 +1,7 @@
 //! Functions of our own, the same for every door: moments (`clock`), numbers and dates as Indonesians write them (`indonesian`), places on
 //! the map (`places`), and percentiles of what roll-ups keep (`sketches`).
 
+pub(crate) mod bounded; // the engine's own, where an argument sets the size
 mod clock; // date_trunc
 mod indonesian; // angka, tanggal, rupiah
 mod places; // ST_…

@@ -22,6 +22,7 @@ use crate::queries::{Queries, QueryLimits};
 use crate::spill::Spill;
 use crate::system::SystemSchema;
 use crate::tables::{ByRange, Implied, Reuse, Sorted, Tables};
+use crate::top_groups::TopGroups;
 use crate::viewed::Viewed;
 use crate::{
     GroupSource, LakeSession, ObjectLayer, QueryRuntime, Result, RoleLimits, StoreSource, SystemSource,
@@ -171,12 +172,15 @@ impl Lake {
         rules.insert(0, Arc::new(Implied));
         rules.insert(1, Arc::new(ByRange));
         rules.insert(2, Arc::new(Sorted));
+        rules.push(Arc::new(TopGroups));
         if let Some(tables) = &self.0.tables {
             rules.push(Arc::new(Reuse(tables.clone())));
         }
         let state = SessionStateBuilder::new().with_config(config).with_default_features();
+        let state = state.with_type_planner(Arc::new(crate::BoundedArrays));
         let context = SessionContext::new_with_state(state.with_physical_optimizer_rules(rules).build());
         context.register_catalog(CATALOG, Arc::clone(&self.0.catalog) as Arc<dyn CatalogProvider>);
+        functions::bounded::register(&context);
         for function in functions::all() {
             context.register_udf(function);
         }

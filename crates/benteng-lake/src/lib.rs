@@ -19,8 +19,11 @@ mod define; // CREATE, ALTER, DROP
 mod entries; // what there is to query, with numbers that stay
 mod error; // what can go wrong, and what to do about it
 mod files; // read_parquet, read_csv, read_json: calls in a statement become tables
+mod footer; // of Parquet files: checked, then decoded
 mod format; // how the bytes of a file become columns, and what its first bytes say
 mod functions; // angka, tanggal, ST_… for every door
+#[cfg(debug_assertions)]
+pub mod fuzz; // what tests/fuzz calls
 mod glob; // which keys a pattern names
 mod guard; // plans that end when they are told to
 mod in_turn; // partitions one after another
@@ -43,6 +46,7 @@ mod store; // buckets as object stores
 mod structure; // how deep a text may become
 mod system; // system.nodes, system.buckets, system.objects
 mod tables; // Iceberg tables
+mod top_groups; // a large LIMIT above groups
 mod upkeep; // what the site does for its tables by itself
 mod upload; // objects that are written while their rows are made
 mod viewed; // texts that rows are grouped by or chosen by
@@ -50,6 +54,7 @@ mod walk; // through the tree of a statement
 
 pub use entries::{Entries, FIRST_USER_OID, RelationEntry, RelationKind, SchemaEntry};
 pub use error::{Error, Result, find_cause};
+pub use functions::bounded::arrays::BoundedArrays;
 pub use lake::{CATALOG, Lake, LakeOptions};
 pub use queries::{QueryLimits, RoleLimits};
 pub use runtime::{QueryRuntime, Running};

@@ -55,13 +55,13 @@ pub(crate) fn oldest(table: &Table) -> Result<Option<String>> {
 }
 
 impl Lake {
-    /// Deletes the rows that a table keeps no longer, as the site itself.
+    /// Deletes the rows that a table keeps no longer, as its owner: by now the name may mean another's.
     pub(crate) fn forget<'a>(&'a self, table: &'a Table) -> BoxFuture<'a, Result<()>> {
         async move {
             let Some(oldest) = oldest(table)? else { return Ok(()) };
             let (schema, name) = (quoted(&table.namespace), quoted(&table.name));
             let delete = format!("DELETE FROM {schema}.{name} WHERE {COLUMN} < {oldest}");
-            self.own_session()?.query(delete).await.map(drop)
+            self.session_within(&table.row.owner)?.query(delete).await.map(drop)
         }
         .boxed()
     }

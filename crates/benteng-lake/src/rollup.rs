@@ -9,6 +9,7 @@ mod question; // what a query asks of the rows of one table
 
 use std::collections::{HashMap, HashSet};
 
+use benteng_identity::Action;
 use iceberg::spec::{PrimitiveType, Schema};
 use serde::{Deserialize, Serialize};
 
@@ -262,4 +263,15 @@ impl State {
         let state: State = serde_json::from_str(state).ok()?;
         (state.table == table.metadata.uuid()).then_some(state)
     }
+
+    /// Whether the table says that this is its roll-up.
+    fn names(&self, rollup: &Table) -> bool {
+        self.rollup == rollup.metadata.uuid()
+    }
+}
+
+/// Whether a table's owner may write the roll-up anyway. Clients write properties and uuids as they please, but no owners.
+fn is_in_reach(table: &Table, rollup: &Table) -> Result<bool> {
+    Ok(rollup.row.owner == table.row.owner
+        || table.catalog.may_on_all(&table.row.owner, Action::WriteTable)?)
 }

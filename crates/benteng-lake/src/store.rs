@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use async_trait::async_trait;
 use benteng_identity::{Action, Principal, Resource, authorize};
@@ -35,8 +35,18 @@ pub struct Viewer(pub Arc<Principal>);
 impl Viewer {
     /// The site itself, as it acts on everybody's tables.
     pub fn site() -> Viewer {
-        let name = "benteng".to_owned();
-        Viewer(Arc::new(Principal { name, roles: vec![Role::Admin], opd: None, confirmed: true }))
+        static SITE: LazyLock<Viewer> = LazyLock::new(|| Viewer::named(benteng_identity::SITE, Role::Admin));
+        Viewer::clone(&SITE)
+    }
+
+    /// Somebody in whose name the site acts.
+    pub(crate) fn named(name: &str, role: Role) -> Viewer {
+        Viewer(Arc::new(Principal { name: name.to_owned(), roles: vec![role], opd: None, confirmed: true }))
+    }
+
+    /// Whether it is the site itself, not a user of its name.
+    pub(crate) fn is_site(&self) -> bool {
+        Arc::ptr_eq(&self.0, &Viewer::site().0)
     }
 }
 

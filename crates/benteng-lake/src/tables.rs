@@ -55,7 +55,7 @@ pub(crate) use expire::Kept;
 pub(crate) use hot::Absorbed;
 pub use hot::Arrived;
 pub(crate) use implied::Implied;
-pub(crate) use names::{IN_FILES, Moment, namespace};
+pub(crate) use names::{IN_FILES, Moment, check_name, namespace};
 pub(crate) use past::{Past, split as split_past};
 pub use past::{TIMESTAMP_AS_OF, VERSION_AS_OF};
 pub(crate) use provider::{IcebergTable, PLACE, write_rows};

@@ -224,8 +224,8 @@ where
     let Seated { seat, waits } = seated;
     let own = Arc::clone(&seat);
     let service = service_fn(move |request| {
-        let (front, busy) = (Arc::clone(&front), own.busy());
-        async move { Ok::<_, Infallible>(front.handle(request, busy).await) }
+        let (front, seat) = (Arc::clone(&front), Arc::clone(&own));
+        async move { Ok::<_, Infallible>(front.handle(request, seat).await) }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -233,29 +233,31 @@ where
         .max_buf_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
-    let ended = tokio::select! {
-        biased;
-        ended = connection.as_mut() => ended,
-        () = seat.asked_to_leave() => {
-            connection.as_mut().graceful_shutdown();
-            let now = connection.as_mut().now_or_never();
-            match now {
-                Some(ended) => ended,
-                // A request came in between: it is the last one.
-                None if seat.is_busy() => connection.await,
-                None if waits.load(Ordering::Relaxed) => {
-                    match timeout(serving.host.clock.as_ref(), LEAVE_WITHIN, connection).await {
-                        Ok(ended) => ended,
-                        Err(_) => return,
+    let ended = loop {
+        tokio::select! {
+            biased;
+            ended = connection.as_mut() => break ended,
+            () = seat.asked_to_leave() => {
+                connection.as_mut().graceful_shutdown();
+                let now = connection.as_mut().now_or_never();
+                match now {
+                    Some(ended) => break ended,
+                    // A request came in between: it is the last one. If it is a stranger's, we may be asked again.
+                    None if seat.is_busy() => {}
+                    None if waits.load(Ordering::Relaxed) => {
+                        match timeout(serving.host.clock.as_ref(), LEAVE_WITHIN, connection.as_mut()).await {
+                            Ok(ended) => break ended,
+                            Err(_) => return,
+                        }
                     }
+                    // Silent, or in the middle of a request's head or a stranger's body, for ever perhaps.
+                    None => return,
                 }
-                // Silent, or in the middle of a request's head, for ever perhaps.
-                None => return,
             }
-        }
-        () = stopped(&mut serving.stopping) => {
-            connection.as_mut().graceful_shutdown();
-            connection.await
+            () = stopped(&mut serving.stopping) => {
+                connection.as_mut().graceful_shutdown();
+                break connection.as_mut().await;
+            }
         }
     };
     if let Err(e) = ended {

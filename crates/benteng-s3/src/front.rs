@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_host::{Busy, Fut, Host, random_array, timeout};
+use benteng_host::{Busy, Fut, Host, Seat, random_array, timeout};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SERVER};
@@ -78,9 +78,10 @@ impl Front {
         Front { service, keys, signing, hosts, host, idle, scheme, xml }
     }
 
-    /// Answers a request; its connection counts as used until the answer is sent. Never fails: what goes wrong
-    /// is an answer.
-    pub(crate) async fn handle(&self, request: Request<Incoming>, busy: Busy) -> Response<Answer> {
+    /// Answers a request; its seat counts as used until the answer is sent, but for the time in which a stranger's
+    /// body is drained. Never fails: what goes wrong is an answer.
+    pub(crate) async fn handle(&self, request: Request<Incoming>, seat: Arc<Seat>) -> Response<Answer> {
+        let busy = seat.busy();
         let id = hex::encode_upper(random_array::<8>(self.host.random.as_ref()));
         let note = Arc::new(Note::new(id, self.host.clock.now()));
         let (parts, incoming) = request.into_parts();
@@ -89,7 +90,11 @@ impl Front {
         let serve = self.serve(parts, &intake, &note);
         let served = AssertUnwindSafe(serve).catch_unwind().await.unwrap_or_else(|_| Err(panicked()));
         let (response, call, late) = served.unwrap_or_else(|error| (render(error), None, None));
+        // How long the rest of a body takes is up to its sender: no stranger holds a seat by that (I7).
+        let proven = call.as_ref().is_some_and(|call| !call.who.is_anonymous());
+        let busy = proven.then_some(busy);
         let keep = intake.drain(waits).await;
+        let busy = busy.unwrap_or_else(|| seat.busy());
         let mut response = self.finish(response, call.as_deref(), note, intake, busy);
         if let Some(late) = late {
             response.body_mut().follow(late);

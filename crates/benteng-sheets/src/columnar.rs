@@ -11,13 +11,16 @@ use parquet::arrow::arrow_reader::ParquetRecordBatchReaderBuilder;
 use crate::limits::Budget;
 use crate::sheet::{Layout, Sheet, Value};
 use crate::trouble::Trouble;
+use crate::{thrift, width};
 
 /// Rows that are decoded at a time: each may hold the same long text again.
 const ROWS_AT_ONCE: usize = 256;
 
 /// Reads a whole Parquet file as records.
 pub(crate) fn read(bytes: &Bytes, budget: &mut Budget) -> Result<Vec<Sheet>, Trouble> {
+    footer(bytes).ok_or("the file has no footer").and_then(thrift::check).map_err(Trouble::damaged)?;
     let builder = ParquetRecordBatchReaderBuilder::try_new(bytes.clone()).map_err(Trouble::damaged)?;
+    width::check(builder.schema()).map_err(Trouble::damaged)?;
     let claimed = builder.metadata().row_groups().iter().map(|group| group.total_byte_size().max(0));
     let unpacked = claimed.fold(0_i64, i64::saturating_add);
     let fields = builder.schema().fields().clone();
@@ -45,6 +48,13 @@ pub(crate) fn read(bytes: &Bytes, budget: &mut Budget) -> Result<Vec<Sheet>, Tro
         }
     }
     Ok(vec![sheet])
+}
+
+/// Behind a footer stand its length and `PAR1`.
+fn footer(file: &[u8]) -> Option<&[u8]> {
+    let (rest, length) = file.strip_suffix(b"PAR1")?.split_last_chunk::<4>()?;
+    let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
+    rest.get(rest.len().checked_sub(length)?..)
 }
 
 fn values(column: &ArrayRef) -> Result<Vec<Value>, Trouble> {

@@ -42,10 +42,12 @@ mod shape; // the last delivery
 mod sheet; // cells as every reader gives them
 mod sums; // which rows add up others
 mod survey; // the type of a column
+pub mod thrift; // Parquet footers, before they are decoded
 mod tidy; // the tables that come out
 mod trouble; // why a file is refused
 mod units; // (Ha), (Juta Rp.)
 mod unpivot; // years as columns
+pub mod width; // what a type takes in each row
 mod wkt; // geometries as text
 mod words; // what is said about cells
 mod xml; // texts and attributes

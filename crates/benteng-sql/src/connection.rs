@@ -5,6 +5,7 @@
 mod copy; // COPY over the connection
 mod extended; // Parse, Bind, Describe, Execute, Close
 mod limits; // what may end a statement
+mod login; // whether the client is still who it was
 mod session; // statements that touch the session only
 mod write; // statements that change rows, or what there is
 
@@ -27,6 +28,7 @@ use crate::settings::Settings;
 use crate::statement::{self, Count, Query, Statement};
 use crate::wire::{Frontend, Wire, WireError};
 use limits::Watch;
+pub(crate) use login::{Login, unchecked};
 
 /// Where the client is in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,7 +85,7 @@ enum Sent {
 /// One client after its login.
 pub(crate) struct Connection {
     door: Arc<Door>,
-    user: String,
+    login: Login,
     session: LakeSession,
     settings: SharedSettings,
     /// Settings to come after ROLLBACK and after COMMIT, while a block is open.
@@ -101,7 +103,7 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn new(
         door: Arc<Door>,
-        user: String,
+        login: Login,
         session: LakeSession,
         settings: SharedSettings,
         entry: Entry,
@@ -109,7 +111,7 @@ impl Connection {
     ) -> Connection {
         let connection = Connection {
             door,
-            user,
+            login,
             session,
             settings,
             block_settings: None,
@@ -132,7 +134,7 @@ impl Connection {
     }
 
     pub(crate) fn user(&self) -> &str {
-        &self.user
+        &self.login.principal.name
     }
 
     /// Answers messages until the client goes or the door stops.
@@ -174,7 +176,7 @@ impl Connection {
         {
             wire.close().await;
         }
-        tracing::info!(principal = self.user, "sql session closed");
+        tracing::info!(principal = self.user(), "sql session closed");
     }
 
     /// Waits for as long as a transaction may wait for its client; for ever without one.
@@ -244,7 +246,7 @@ impl Connection {
             return Err(error.into());
         }
         metrics::counter!("benteng_sql_errors_total", "sqlstate" => error.code).increment(1);
-        tracing::debug!(sqlstate = error.code, principal = self.user, "sql statement failed");
+        tracing::debug!(sqlstate = error.code, principal = self.user(), "sql statement failed");
         match self.block {
             Block::Open => self.block = Block::Failed,
             // What the message had done before goes with it.
@@ -280,7 +282,7 @@ impl Connection {
         }
         let several = statements.len() > 1;
         for statement in statements {
-            self.may_run(&statement)?;
+            self.admit(&statement).await?;
             if several && self.block == Block::None && statement.writes() {
                 // The statements of one message are one transaction.
                 self.session.begin();
@@ -326,18 +328,7 @@ impl Connection {
     async fn end_implicit(&mut self) -> Result<(), Failure> {
         if self.block == Block::None {
             self.names.end_transaction();
-            self.session.commit().await?;
-        }
-        Ok(())
-    }
-
-    /// In a failed block only its end may run. Errors: 25P02.
-    fn may_run(&self, statement: &Statement) -> Result<(), SqlError> {
-        if self.block == Block::Failed && !statement.ends_failure() {
-            return Err(SqlError::new(
-                "25P02",
-                "current transaction is aborted, commands ignored until end of transaction block",
-            ));
+            self.commit().await?;
         }
         Ok(())
     }

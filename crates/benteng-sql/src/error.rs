@@ -100,7 +100,7 @@ fn lake(e: &LakeError) -> SqlError {
         LakeError::NotSupported { .. } => say("0A000"),
         LakeError::Refused { .. } | LakeError::Denied(_) => say("42501"),
         LakeError::NoSuchBucket(_) | LakeError::NoSuchFile(_) => say("58P01"),
-        LakeError::TooManyFiles { .. } => say("54000"),
+        LakeError::TooManyFiles { .. } | LakeError::TooLarge { .. } => say("54000"),
         LakeError::BadArgument(_) => say("22023"),
         LakeError::BadValue(_) => say("22P02"),
         LakeError::BadFile { .. } => say("22P04"),

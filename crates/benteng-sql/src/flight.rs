@@ -146,8 +146,9 @@ impl FlightDoor {
             room: Arc::new(Semaphore::new(PREPARED_KIB)),
             stopping: stopping.clone(),
         };
-        let calls = FlightServiceServer::new(Calls(Arc::new(door))).max_decoding_message_size(limit);
-        let shared = Shared { host: host.clone(), calls, tls, seats, stopping };
+        let door = Arc::new(door);
+        let calls = FlightServiceServer::new(Calls(Arc::clone(&door))).max_decoding_message_size(limit);
+        let shared = Shared { host: host.clone(), door, calls, tls, seats, stopping };
         let accepting = host.tasks.spawn("flight door", accept::accept(listener, shared));
         tracing::info!(%addr, "flight sql door open");
         Ok(FlightDoor { addr, host, stop, accepting })

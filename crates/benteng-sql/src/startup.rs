@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
 use benteng_host::random_array;
-use benteng_identity::Principal;
 use benteng_lake::CATALOG;
 use benteng_meta::Role;
 use bytes::Bytes;
@@ -18,7 +17,7 @@ use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use crate::catalog;
-use crate::connection::Connection;
+use crate::connection::{Connection, Login, unchecked};
 use crate::door::Door;
 use crate::error::SqlError;
 use crate::scram::{self, Exchange, MECHANISM};
@@ -180,14 +179,13 @@ async fn login(
         )
         .hint("close connections that are not used, or connect to another node")
     })?;
-    let principal = authenticate(door, wire, &user).await?;
+    let login = authenticate(door, wire, &user).await?;
     if database != CATALOG {
         let e = SqlError::new("3D000", format!("database \"{}\" does not exist", database.escape_debug()));
         return Err(e.hint(format!("the database is called {CATALOG}")).into());
     }
-    let superuser = principal.roles.contains(&Role::Admin);
-    let principal = Arc::new(principal);
-    let session = door.lake.session(Arc::clone(&principal), &door.template).map_err(SqlError::from)?;
+    let superuser = login.principal.roles.contains(&Role::Admin);
+    let session = door.lake.session(Arc::clone(&login.principal), &door.template).map_err(SqlError::from)?;
     let mut settings = Settings::new(&user, superuser);
     if let Some(limit) = door.options.statement_timeout {
         settings.set_initial("statement_timeout", &limit.as_millis().to_string())?;
@@ -211,25 +209,22 @@ async fn login(
     ))?;
     wire.put(&ReadyForQuery::new(TransactionStatus::Idle))?;
     wire.flush().await?;
-    Ok(Connection::new(Arc::clone(door), user, session, settings, entry, seat))
+    Ok(Connection::new(Arc::clone(door), login, session, settings, entry, seat))
 }
 
 /// SCRAM-SHA-256. Whoever fails learns only that he failed: the answers for a wrong password
 /// and for an unknown user are the same, and so is the work.
-async fn authenticate(door: &Arc<Door>, wire: &mut Wire, user: &str) -> Result<Principal, NoSession> {
+async fn authenticate(door: &Arc<Door>, wire: &mut Wire, user: &str) -> Result<Login, NoSession> {
     wire.put(&Authentication::SASL(vec![MECHANISM.to_owned()]))?;
     wire.flush().await?;
     let initial = password(wire).await?;
     let message = scram::initial(&initial).map_err(|e| SqlError::new("08P01", e.to_string()))?;
-    let found = door.logins.scram(user).await.map_err(|e| {
-        tracing::warn!(error = %e, "sql login could not be checked");
-        let code = if e.is_retryable() { "57P03" } else { "XX000" };
-        SqlError::new(code, format!("the login could not be checked: {e}"))
-    })?;
+    let found = door.logins.scram(user).await.map_err(|e| unchecked(&e))?;
     let (principal, verifier) = match found {
         Some((principal, verifier)) => (Some(principal), verifier),
         None => (None, scram::decoy(&door.decoy_secret, user)),
     };
+    let salt = verifier.salt.clone();
     let nonce = BASE64.encode(random_array::<18>(door.host.random.as_ref()));
     let begun =
         Exchange::begin(message, verifier, &nonce).map_err(|e| SqlError::new("08P01", e.to_string()))?;
@@ -241,7 +236,7 @@ async fn authenticate(door: &Arc<Door>, wire: &mut Wire, user: &str) -> Result<P
     match (proof, principal) {
         (Some(server_final), Some(principal)) => {
             wire.put(&Authentication::SASLFinal(server_final.into()))?;
-            Ok(principal)
+            Ok(Login { principal: Arc::new(principal), salt })
         }
         _ => {
             let text = format!("password authentication failed for user \"{}\"", user.escape_debug());

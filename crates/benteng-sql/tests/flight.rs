@@ -17,6 +17,7 @@ use arrow_flight::{
 use benteng_host::real::host;
 use benteng_identity::{Principal, Role};
 use benteng_sql::flight::{Callers, Credential, FlightDoor, Options};
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
@@ -33,13 +34,13 @@ impl Callers for Users {
     fn caller(
         &self,
         credential: Credential,
-    ) -> BoxFuture<'static, Result<Option<Principal>, benteng_identity::Error>> {
+    ) -> BoxFuture<'static, Result<Option<(Principal, Bytes)>, benteng_identity::Error>> {
         let user = match credential {
             Credential::Password { user, password } => password.same_as(PASSWORD).then_some(user),
             Credential::Key { id, secret } => {
                 (id == "BTANA" && secret.same_as("rahasia-juga")).then(|| "ana".into())
             }
-            Credential::Known { user } => (user != "gone").then_some(user),
+            Credential::Known { user, salt } => (user != "gone" && salt == "garam").then_some(user),
         };
         let role = user.as_deref().and_then(|user| match user {
             "admin" | "gone" => Some(Role::Admin),
@@ -48,7 +49,7 @@ impl Callers for Users {
             _ => None,
         });
         let principal = |(name, role)| Principal { name, roles: vec![role], opd: None, confirmed: true };
-        let found = user.zip(role).map(principal);
+        let found = user.zip(role).map(principal).map(|who| (who, Bytes::from_static(b"garam")));
         Box::pin(async move { Ok(found) })
     }
 }

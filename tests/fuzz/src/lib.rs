@@ -37,6 +37,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("journal_files", files::journal),
     ("keys_sealed", benteng_keys::fuzz::sealed),
     ("keys_stored", benteng_keys::fuzz::keys_as_stored),
+    ("lake_footer", benteng_lake::fuzz::footer),
     ("meta_answer", benteng_meta::fuzz::answer),
     ("meta_apply", benteng_meta::fuzz::apply),
     ("meta_envelope", benteng_meta::fuzz::envelope),

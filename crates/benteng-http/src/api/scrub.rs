@@ -9,6 +9,9 @@ pub struct NodeScrub {
     pub passes: u64,
     /// When the pass under way began, RFC 3339; absent between two passes.
     pub started: Option<String>,
+    /// For how many seconds that is past. Until a pass has ended, both tell of the first one.
+    #[serde(default)]
+    pub started_seconds: Option<u64>,
     /// Bytes that it has read.
     pub scrubbed_bytes: u64,
     /// Bytes that a pass reads.

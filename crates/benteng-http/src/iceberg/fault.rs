@@ -96,6 +96,7 @@ impl From<Error> for Fault {
             | Error::BadValue(_)
             | Error::BadFile { .. }
             | Error::TooComplex { .. }
+            | Error::TooLarge { .. }
             | Error::Twice { .. }
             | Error::NoSuchColumn { .. }
             | Error::ColumnExists { .. } => Fault::bad_request(error),
@@ -188,6 +189,7 @@ impl From<ApiError> for Fault {
         match error.status {
             StatusCode::UNAUTHORIZED => Fault::unauthenticated(error),
             StatusCode::FORBIDDEN => Fault::forbidden(error),
+            StatusCode::REQUEST_TIMEOUT => Fault::new(StatusCode::REQUEST_TIMEOUT, "RESTException", error),
             // No room is a matter of time as well: deletes go on, and the site returns by itself (O6).
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::INSUFFICIENT_STORAGE => {
                 Fault::new(StatusCode::SERVICE_UNAVAILABLE, "ServiceUnavailableException", error)

@@ -2,48 +2,49 @@
 //! Source: the specification's `/v1/oauth/tokens`; RFC 6749 §4.4 and §5.2, RFC 8693.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use benteng_identity::Principal;
-use benteng_lake::Viewer;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::fault::Fault;
 use super::token::{Claim, Tokens};
-use super::{Shared, bytes, names};
-use crate::caller::{Gate, credential};
-use crate::{ApiError, Credential};
+use super::{Shared, names};
+use crate::body::whole;
+use crate::caller::{Caller, Gate, credential, refused, unconfirmed};
+use crate::{Credential, Proof};
 
+/// Bytes of the form that asks for a token: anybody may send one.
+const FORM_MAX: usize = 8 << 10;
 /// How long a token serves. Whoever loses a right loses it at once all the same.
 const LIFE_SECONDS: i64 = 12 * 3600;
 const ACCESS_TOKEN: &str = "urn:ietf:params:oauth:token-type:access_token";
 
-/// The caller of a request. Errors: 401 for nobody; 503 without a quorum.
-pub(super) async fn viewer(shared: &Shared, gate: &Gate, headers: &HeaderMap) -> Result<Viewer, Fault> {
-    let who = match credential(headers)? {
-        Some(Credential::Bearer(token)) if Tokens::is_one(&token) => {
-            let claim = shared.tokens.read(&token, shared.now());
-            let ended =
-                || Fault::unauthenticated("the token has ended or is none of this site; get a new one");
-            shared.bearer(claim.ok_or_else(ended)?).await?.ok_or_else(ended)?
+/// The caller of a request. Errors: 401 for nobody.
+pub(super) async fn caller(shared: &Shared, gate: &Gate, headers: &HeaderMap) -> Result<Caller, Fault> {
+    let how = "send a token of /iceberg/v1/oauth/tokens; clients get one for credential = KEY_ID:SECRET";
+    let shown = credential(headers)?.ok_or_else(|| Fault::unauthenticated(how))?;
+    let (who, proof) = prove(shared, gate, shown).await?;
+    Ok(gate.admit(who, proof))
+}
+
+/// As [`Gate::prove`]; a token of this catalogue proves what it was given for.
+async fn prove(shared: &Shared, gate: &Gate, shown: Credential) -> Result<(Principal, Proof), Fault> {
+    match shown {
+        Credential::Bearer(token) if Tokens::is_one(&token) => {
+            let claim = shared.tokens.read(&token, shared.now()).ok_or_else(ended)?;
+            shared.bearer(claim).await?.ok_or_else(ended)
         }
-        _ => gate.principal(headers).await?,
-    };
-    if who.is_anonymous() {
-        let how = "send a token of /iceberg/v1/oauth/tokens; clients get one for credential = KEY_ID:SECRET";
-        return Err(Fault::unauthenticated(how));
+        other => Ok(gate.prove(other).await?),
     }
-    if !who.confirmed {
-        return Err(ApiError::unavailable("the site has no quorum that could confirm who you are").into());
-    }
-    Ok(Viewer(Arc::new(who)))
+}
+
+fn ended() -> Fault {
+    refused("the token has ended or is none of this site; get a new one").into()
 }
 
 impl Shared {
@@ -53,14 +54,17 @@ impl Shared {
     }
 
     /// Whom a token stands for now; `None`: nobody any more.
-    async fn bearer(&self, claim: Claim) -> Result<Option<Principal>, Fault> {
+    async fn bearer(&self, claim: Claim) -> Result<Option<(Principal, Proof)>, Fault> {
         let identity = &self.node.identity;
         Ok(match claim {
-            Claim::Key(id) => identity.access_key(&id).await?.map(|(who, _)| who),
-            Claim::User { name, password } if password.is_empty() => identity.principal(&name).await?,
+            Claim::Key(id) => {
+                let found = identity.access_key(&id).await?;
+                found.map(|(who, _)| (who, Proof::Key(id)))
+            }
             Claim::User { name, password } => {
                 let found = identity.scram(&name).await?;
-                found.filter(|(_, now)| self.tokens.mark(&now.salt) == password).map(|(who, _)| who)
+                let same = found.filter(|(_, now)| self.tokens.mark(&now.salt) == password);
+                same.map(|(who, now)| (who, Proof::Password { user: name, salt: now.salt }))
             }
             // It says where somebody may write, not who asks.
             Claim::Folder { .. } => None,
@@ -88,6 +92,7 @@ pub(super) async fn token(shared: &Shared, gate: &Gate, headers: &HeaderMap, bod
         Err(fault) => {
             let (status, code) = match fault.status {
                 StatusCode::UNAUTHORIZED => (StatusCode::UNAUTHORIZED, "invalid_client"),
+                StatusCode::REQUEST_TIMEOUT => (StatusCode::REQUEST_TIMEOUT, "invalid_request"),
                 _ => (StatusCode::BAD_REQUEST, "invalid_request"),
             };
             let body = json!({"error": code, "error_description": fault.message});
@@ -96,54 +101,40 @@ pub(super) async fn token(shared: &Shared, gate: &Gate, headers: &HeaderMap, bod
     }
 }
 
+/// What a new token says: it ends with the key or password that it goes back to, however often it is exchanged.
 async fn claim(shared: &Shared, gate: &Gate, headers: &HeaderMap, body: Body) -> Result<Claim, Fault> {
-    let form = Zeroizing::new(bytes(body).await?.to_vec());
-    let form = std::str::from_utf8(&form).map_err(|_| Fault::bad_request("the form is not UTF-8"))?;
+    let form = Zeroizing::new(whole(body, FORM_MAX).await?.to_vec());
+    let shown = offered(&form, headers)?;
+    let (who, proof) = prove(shared, gate, shown).await?;
+    let claim = match proof {
+        Proof::Key(id) => Claim::Key(id),
+        Proof::Password { user, salt } => Claim::User { name: user, password: shared.tokens.mark(&salt) },
+        Proof::Root => return Err(Fault::bad_request("tokens are given for an access key or a password")),
+    };
+    // The gate has waited for a quorum; a second wait would outlast the 5 s within which we answer.
+    if !who.confirmed {
+        return Err(unconfirmed().into());
+    }
+    Ok(claim)
+}
+
+/// The credential for which a token is asked.
+fn offered(form: &[u8], headers: &HeaderMap) -> Result<Credential, Fault> {
+    let form = std::str::from_utf8(form).map_err(|_| Fault::bad_request("the form is not UTF-8"))?;
     let mut form: HashMap<String, String> = names::pairs(form)?.into_iter().collect();
     let mut take = |name: &str| form.remove(name).filter(|value| !value.is_empty()).map(Zeroizing::new);
     match take("grant_type").as_deref().map(String::as_str) {
         Some("client_credentials") => {
-            let (id, secret) = match (take("client_id"), take("client_secret"), credential(headers)?) {
-                (Some(id), Some(secret), _) => (id.to_string(), secret),
-                (None, None, Some(Credential::Basic { user, password })) => (user, password),
-                _ => return Err(Fault::bad_request("client_id and client_secret are wanted")),
-            };
-            of_credential(shared, gate, &id, &secret).await
+            match (take("client_id"), take("client_secret"), credential(headers)?) {
+                (Some(id), Some(password), _) => Ok(Credential::Basic { user: id.to_string(), password }),
+                (None, None, Some(basic @ Credential::Basic { .. })) => Ok(basic),
+                _ => Err(Fault::bad_request("client_id and client_secret are wanted")),
+            }
         }
         Some("urn:ietf:params:oauth:grant-type:token-exchange") => {
-            let token =
-                take("subject_token").ok_or_else(|| Fault::bad_request("a subject_token is wanted"))?;
-            let mut shown = HeaderMap::new();
-            let value = HeaderValue::from_str(&format!("Bearer {}", *token));
-            let value = value.map_err(|_| Fault::bad_request("the subject_token is no token"))?;
-            shown.insert(header::AUTHORIZATION, value);
-            let who = viewer(shared, gate, &shown).await?;
-            match shared.tokens.read(&token, shared.now()) {
-                // As before: it ends with the same key or password.
-                Some(claim) => Ok(claim),
-                None => of_user(shared, &who.0.name).await,
-            }
+            let token = take("subject_token").map(Credential::Bearer);
+            token.ok_or_else(|| Fault::bad_request("a subject_token is wanted"))
         }
         _ => Err(Fault::bad_request("grant_type is client_credentials or token exchange")),
     }
-}
-
-/// What a credential proves: an access key, or a user's password.
-async fn of_credential(shared: &Shared, gate: &Gate, id: &str, secret: &str) -> Result<Claim, Fault> {
-    let key = shared.node.identity.access_key(id).await?;
-    if key.is_some_and(|(_, known)| known.same_as(secret)) {
-        return Ok(Claim::Key(id.to_owned()));
-    }
-    // The gate lets few passwords be checked at one time.
-    let basic = Zeroizing::new(format!("{id}:{secret}"));
-    let value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(basic.as_bytes())));
-    let value = value.map_err(|_| Fault::bad_request("the credential is too long"))?;
-    let who = gate.principal(&HeaderMap::from_iter([(header::AUTHORIZATION, value)])).await?;
-    of_user(shared, &who.name).await
-}
-
-async fn of_user(shared: &Shared, name: &str) -> Result<Claim, Fault> {
-    let scram = shared.node.identity.scram(name).await?;
-    let password = scram.map_or_else(String::new, |(_, scram)| shared.tokens.mark(&scram.salt));
-    Ok(Claim::User { name: name.to_owned(), password })
 }

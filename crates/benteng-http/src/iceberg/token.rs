@@ -18,7 +18,7 @@ pub(super) enum Claim {
     /// A user, as long as its password is this one.
     User {
         name: String,
-        /// [`Tokens::mark`] of the password's salt; empty without a password.
+        /// [`Tokens::mark`] of the password's salt.
         password: String,
     },
     /// A user may write the files of a table that it is about to create.

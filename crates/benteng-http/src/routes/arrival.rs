@@ -68,7 +68,7 @@ impl Sent {
     }
 }
 
-/// Reads and unpacks a body. Errors: 413, 415, 429; 400 for one that breaks off.
+/// Reads and unpacks a body. Errors: 401, 408, 413, 415, 429; 400 for one that breaks off.
 pub(super) async fn read(
     feeds: &Feeds,
     caller: &Caller,
@@ -98,6 +98,7 @@ pub(super) async fn read(
     if all.len() > BODY_MAX {
         return Err(too_large());
     }
+    caller.still_stands().await?;
     Sent::new(packing, all.freeze(), request_key(caller, headers), room).await
 }
 

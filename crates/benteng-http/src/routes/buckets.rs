@@ -1,8 +1,8 @@
 //! Buckets and the objects in them. Keys travel in the query (`?key=`), never in the path:
 //! clients normalise paths, and `a/../b` is a key of its own.
 
-use std::future::poll_fn;
-use std::sync::Arc;
+use std::future::{poll_fn, ready};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use futures::StreamExt;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use serde::Deserialize;
 
-use super::{json, page_limit};
+use super::page_limit;
 use crate::ApiError;
 use crate::api::{BucketInfo, BucketRequest, ObjectInfo, ObjectLine, Page, PutAnswer, rfc3339};
 use crate::caller::Caller;
@@ -95,7 +95,7 @@ async fn create_bucket(
     caller: Caller,
     body: Body,
 ) -> Result<(StatusCode, Json<BucketInfo>), ApiError> {
-    let request: BucketRequest = json(body).await?;
+    let request: BucketRequest = caller.json(body).await?;
     let owner = request.owner.unwrap_or_else(|| caller.0.name.clone());
     caller.may(Action::CreateBucket, Resource::Bucket { name: &request.name, owner: &owner })?;
     let bucket = objects.create_bucket(&request.name, &owner).await?;
@@ -233,8 +233,20 @@ async fn put_object(
     let system = SystemHeaders { content_type: text(header::CONTENT_TYPE), ..SystemHeaders::default() };
     let described = Described { system, ..Described::default() };
     let options = PutOptions { described, length, ..PutOptions::default() };
-    let done = objects.put(&bucket, &key, options, incoming(body)).await?;
+    let refusal = Arc::new(OnceLock::new());
+    let done = objects.put(&bucket, &key, options, vouched(body, caller, refusal.clone())).await;
+    let done = done.map_err(|e| refusal.get().cloned().unwrap_or_else(|| ApiError::from(e)))?;
     Ok(Json(PutAnswer { etag: done.etag.to_string(), modified: rfc3339(done.modified) }))
+}
+
+/// A body that ends well only if its caller still stands then; else it breaks off, and `refusal` says why.
+fn vouched(body: Body, caller: Caller, refusal: Arc<OnceLock<ApiError>>) -> BodyIn {
+    let end = async move {
+        let why = caller.still_stands().await.err()?;
+        refusal.get_or_init(|| why);
+        Some(Err::<Bytes, _>(BodyError::Incomplete))
+    };
+    Box::pin(incoming(body).chain(futures::stream::once(end).filter_map(ready)))
 }
 
 /// The body as the object layer takes it: what breaks off is an error, never an end.

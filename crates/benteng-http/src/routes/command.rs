@@ -19,9 +19,13 @@ use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 
 use super::arrival::request_key;
-use super::json;
 use crate::ApiError;
 use crate::caller::Caller;
+
+/// Bytes of a webhook's rules that are read.
+const RULES_MAX: usize = 2 << 20;
+/// Events that are sent on one look at their listener, at most.
+const EVENTS_PER_CHECK: usize = 64;
 
 pub(super) fn routes(command: CommandCenter) -> Router {
     let CommandCenter { live, incidents, webhooks } = command;
@@ -57,15 +61,37 @@ async fn listen(
         Some(id) if !id.is_empty() => Some(id.parse::<Place>()?),
         _ => since.map(|since| Place::since(since.timestamp_micros())),
     };
-    let said = live.listen(caller.0, place, filter).await?;
+    let said = live.listen(caller.0.clone(), place, filter).await?;
     let events = said.map(|said| {
         Ok(match said {
             Ok(said) => Event::default().id(said.place.to_string()).event(said.kind).data(said.row),
             // The last word: the client comes back by itself, with its place.
-            Err(e) => Event::default().event("error").data(e.to_string().replace(['\r', '\n'], " ")),
+            Err(e) => last_word(&e.to_string()),
         })
     });
-    Ok(Sse::new(events).keep_alive(KeepAlive::default()))
+    Ok(Sse::new(while_standing(caller, events)).keep_alive(KeepAlive::default()))
+}
+
+/// Events for as long as the caller's credential holds: it is asked about before whatever is ready is sent.
+fn while_standing(
+    caller: Caller,
+    events: impl Stream<Item = Result<Event, Infallible>> + Send,
+) -> impl Stream<Item = Result<Event, Infallible>> + Send {
+    let listening = Some((caller, Box::pin(events.ready_chunks(EVENTS_PER_CHECK))));
+    let checked = futures::stream::unfold(listening, |listening| async move {
+        let (caller, mut events) = listening?;
+        let ready = events.next().await?;
+        let stands = caller.still_stands().await;
+        Some(match stands {
+            Ok(()) => (ready, Some((caller, events))),
+            Err(e) => (vec![Ok(last_word(&e.message))], None),
+        })
+    });
+    checked.flat_map(futures::stream::iter)
+}
+
+fn last_word(why: &str) -> Event {
+    Event::default().event("error").data(why.replace(['\r', '\n'], " "))
 }
 
 #[derive(Deserialize)]
@@ -99,7 +125,7 @@ async fn open(
     body: Body,
 ) -> Result<Json<Incident>, ApiError> {
     caller.may(Action::RunSql, Resource::Site)?;
-    let (new, key): (NewIncident, _) = (json(body).await?, request_key(&caller, &headers));
+    let (new, key): (NewIncident, _) = (caller.json(body).await?, request_key(&caller, &headers));
     Ok(Json(incidents.open(&Arc::new(caller.0), new, key).await?))
 }
 
@@ -111,7 +137,7 @@ async fn change(
     body: Body,
 ) -> Result<Json<Incident>, ApiError> {
     caller.may(Action::RunSql, Resource::Site)?;
-    let (change, key): (Change, _) = (json(body).await?, request_key(&caller, &headers));
+    let (change, key): (Change, _) = (caller.json(body).await?, request_key(&caller, &headers));
     Ok(Json(incidents.change(&Arc::new(caller.0), &id, &change, key).await?))
 }
 
@@ -120,9 +146,11 @@ async fn set(
     State(webhooks): State<Webhooks>,
     caller: Caller,
     Path(name): Path<String>,
-    body: String,
+    body: Body,
 ) -> Result<StatusCode, ApiError> {
     caller.may(Action::RunSql, Resource::Site)?;
-    webhooks.set(&Arc::new(caller.0), &name, &body).await?;
+    let bytes = caller.bytes(body, RULES_MAX).await?;
+    let rules = std::str::from_utf8(&bytes).map_err(|_| ApiError::bad_request("the rules are not UTF-8"))?;
+    webhooks.set(&Arc::new(caller.0), &name, rules).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -1,12 +1,12 @@
 //! Liveness, readiness, metrics.
 
+use axum::Router;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Extension, Router};
 use benteng_identity::{Action, Resource};
 use http::{HeaderMap, StatusCode, header};
 
-use crate::caller::{Caller, Gate};
+use crate::caller::Gate;
 use crate::{ApiError, Readiness, Services};
 
 /// Version 0.0.4 of Prometheus' text format.
@@ -22,9 +22,9 @@ pub(super) fn routes(services: &Services) -> Router {
         .route("/health/ready", get(async move || readiness(ready())))
         .route(
             "/metrics",
-            get(async move |Extension(gate): Extension<Gate>, headers: HeaderMap| {
+            get(async move |gate: Gate, headers: HeaderMap| {
                 if !open {
-                    Caller(gate.principal(&headers).await?).may(Action::ReadStatus, Resource::Site)?;
+                    gate.caller(&headers).await?.may(Action::ReadStatus, Resource::Site)?;
                 }
                 Ok::<_, ApiError>(([(header::CONTENT_TYPE, METRICS_TYPE)], metrics()))
             }),

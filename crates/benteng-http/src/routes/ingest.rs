@@ -41,12 +41,13 @@ async fn import(
     caller.may(Action::RunSql, Resource::Site)?;
     let turn = files.turn().await?;
     let bytes = whole(body).await?;
+    caller.still_stands().await?;
     let About { opd, name, dataset, unpivot } = about;
     let file = Handed { opd, dataset, name, bytes, unpivot };
     Ok(Json(files.import(turn, &Arc::new(caller.0), file).await?))
 }
 
-/// All bytes of a file. Errors: 413 beyond the limit; 400 for one that breaks off or stands still.
+/// All bytes of a file. Errors: 413 beyond the limit; 400 for one that breaks off, 408 if it stands still.
 async fn whole(body: Body) -> Result<Bytes, ApiError> {
     let (mut body, mut all, limit) = (incoming(body), BytesMut::new(), Files::bytes_max());
     while let Some(piece) = body.next().await {

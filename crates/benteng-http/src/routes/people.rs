@@ -1,4 +1,4 @@
-//! Users and access keys.
+//! Users and access keys. What takes effect unanswered is logged before, too: who hangs up ends the handler, not the change.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use super::{json, page_limit};
+use super::page_limit;
 use crate::ApiError;
 use crate::api::{KeyAnswer, KeyInfo, KeyRequest, Page, UserAnswer, UserInfo, UserRequest, rfc3339};
 use crate::caller::Caller;
@@ -74,7 +74,7 @@ async fn create_user(
     caller: Caller,
     body: Body,
 ) -> Result<(StatusCode, Json<UserAnswer>), ApiError> {
-    let request: UserRequest = json(body).await?;
+    let request: UserRequest = caller.json(body).await?;
     caller.may(Action::ManageUsers, Resource::User(&request.name))?;
     let roles = request.roles.iter().map(|role| parse_role(role)).collect::<Result<Vec<Role>, _>>()?;
     if !request.inherit {
@@ -83,7 +83,9 @@ async fn create_user(
     let given = request.password.map(Zeroizing::new);
     let generated = if given.is_some() { None } else { Some(password(random.as_ref())) };
     let password = given.as_ref().or(generated.as_ref()).map(|text| text.as_str());
+    tracing::info!(principal = caller.0.name, user = request.name, ?roles, "user creation asked");
     identity.create_user(&request.name, roles, request.opd, password).await?;
+    tracing::info!(principal = caller.0.name, user = request.name, "user created");
     let password = generated.map(|text| text.to_string());
     Ok((StatusCode::CREATED, Json(UserAnswer { name: request.name, roles: request.roles, password })))
 }
@@ -120,7 +122,9 @@ async fn delete_user(
     Path(user): Path<String>,
 ) -> Result<StatusCode, ApiError> {
     caller.may(Action::ManageUsers, Resource::User(&user))?;
+    tracing::info!(principal = caller.0.name, user, "user deletion asked");
     identity.delete_user(&user).await?;
+    tracing::info!(principal = caller.0.name, user, "user deleted");
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -145,10 +149,11 @@ async fn create_key(
     caller: Caller,
     body: Body,
 ) -> Result<(StatusCode, Json<KeyAnswer>), ApiError> {
-    let request: KeyRequest = json(body).await?;
+    let request: KeyRequest = caller.json(body).await?;
     let user = request.user.unwrap_or_else(|| caller.0.name.clone());
     caller.may(Action::ManageKeys, Resource::User(&user))?;
     let key = identity.create_key(&user).await?;
+    tracing::info!(principal = caller.0.name, user, key_id = key.id, "access key created");
     let answer = KeyAnswer { access_key_id: key.id, secret_access_key: key.secret.expose().to_owned(), user };
     Ok((StatusCode::CREATED, Json(answer)))
 }
@@ -159,8 +164,11 @@ async fn delete_key(
     Path(id): Path<String>,
 ) -> Result<StatusCode, ApiError> {
     let owner = identity.key_owner(&id).await?;
-    // A key that is not there is denied like another's, except to those who may see all.
-    caller.may(Action::ManageKeys, owner.as_deref().map_or(Resource::Site, Resource::User))?;
+    // Another's key is denied in the words for one that is not there: else they tell that it is, and whose.
+    let user = owner.as_deref().filter(|user| caller.may(Action::ManageKeys, Resource::User(user)).is_ok());
+    caller.may(Action::ManageKeys, user.map_or(Resource::Site, Resource::User))?;
+    tracing::info!(principal = caller.0.name, user, key_id = id, "access key deletion asked");
     identity.delete_key(&id).await?;
+    tracing::info!(principal = caller.0.name, user, key_id = id, "access key deleted");
     Ok(StatusCode::NO_CONTENT)
 }

@@ -12,9 +12,10 @@ use serde::Deserialize;
 use super::json;
 use crate::api::{
     DoctorReport, JoinAnswer, NewToken, NodeRemoved, NodeStatus, ScrubBegun, ScrubStatus, SiteStatus,
+    TokenRequest,
 };
-use crate::caller::Caller;
-use crate::{Admin, ApiError, Drain};
+use crate::caller::{Caller, Gate};
+use crate::{Admin, ApiError, Drain, ObjectNames};
 
 type Node = State<Arc<dyn Admin>>;
 
@@ -39,7 +40,9 @@ async fn status(State(admin): Node, caller: Caller) -> Result<Json<SiteStatus>, 
 
 async fn doctor(State(admin): Node, caller: Caller) -> Result<Json<DoctorReport>, ApiError> {
     caller.may(Action::ReadStatus, Resource::Site)?;
-    Ok(Json(admin.doctor().await?))
+    let manages = caller.may(Action::ManageNodes, Resource::Site).is_ok();
+    let names = if manages { ObjectNames::Shown } else { ObjectNames::Hidden };
+    Ok(Json(admin.doctor(names).await?))
 }
 
 async fn nodes(State(admin): Node, caller: Caller) -> Result<Json<Vec<NodeStatus>>, ApiError> {
@@ -91,15 +94,23 @@ async fn scrub_status(State(admin): Node, caller: Caller) -> Result<Json<ScrubSt
 
 async fn scrub(State(admin): Node, caller: Caller, body: Body) -> Result<Json<Vec<ScrubBegun>>, ApiError> {
     caller.may(Action::ManageNodes, Resource::Site)?;
-    Ok(Json(admin.scrub(json(body).await?).await?))
+    Ok(Json(admin.scrub(caller.json(body).await?).await?))
 }
 
 async fn create_token(State(admin): Node, caller: Caller, body: Body) -> Result<Json<NewToken>, ApiError> {
     caller.may(Action::ManageNodes, Resource::Site)?;
-    Ok(Json(admin.create_token(json(body).await?).await?))
+    let request: TokenRequest = caller.json(body).await?;
+    let (replaces, accept_loss) = (request.replaces, request.accept_loss);
+    let made = admin.create_token(request).await?;
+    let valid_seconds = made.valid_seconds;
+    tracing::info!(principal = caller.0.name, valid_seconds, ?replaces, accept_loss, "join token made");
+    Ok(Json(made))
 }
 
 /// No caller here: a node that joins has nothing but its token.
-async fn join(State(admin): Node, body: Body) -> Result<Json<JoinAnswer>, ApiError> {
-    Ok(Json(admin.join(json(body).await?).await?))
+async fn join(State(admin): Node, gate: Gate, body: Body) -> Result<Json<JoinAnswer>, ApiError> {
+    let request = json(body).await?;
+    // Hung up on after the check, a node would have spent its token for no answer.
+    let proven = move || gate.keep();
+    Ok(Json(admin.join(request, &proven).await?))
 }

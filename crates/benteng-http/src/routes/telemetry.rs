@@ -18,6 +18,7 @@ use serde_json::json;
 use super::arrival::{self, BODY_MAX, Sent, blocking, read};
 use super::otlp;
 use crate::ApiError;
+use crate::body::whole;
 use crate::caller::Caller;
 
 /// The schema of rows whose sender names none.
@@ -71,11 +72,12 @@ struct Write {
 
 async fn write_lines(
     feeds: &Feeds,
-    caller: Caller,
+    caller: Result<Caller, ApiError>,
     about: &Write,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
+    let caller = caller?;
     let precision = Precision::parse(&about.precision)
         .ok_or_else(|| ApiError::bad_request("the parameter `precision` is ns, us, ms or s"))?;
     let mut sent = read(feeds, &caller, headers, body).await?;
@@ -92,7 +94,7 @@ async fn write_lines(
 /// As InfluxDB 1 answers.
 async fn write(
     State(feeds): State<Feeds>,
-    caller: Caller,
+    caller: Result<Caller, ApiError>,
     Query(about): Query<Write>,
     headers: HeaderMap,
     body: Body,
@@ -106,7 +108,7 @@ async fn write(
 /// As InfluxDB 2 answers.
 async fn write_2(
     State(feeds): State<Feeds>,
-    caller: Caller,
+    caller: Result<Caller, ApiError>,
     Query(about): Query<Write>,
     headers: HeaderMap,
     body: Body,
@@ -145,11 +147,14 @@ struct Asked {
 }
 
 /// Agents create their database before they write. A schema comes to be with its first rows; queries are asked in SQL.
-async fn query(caller: Caller, Query(asked): Query<Asked>, body: Body) -> Response {
-    if let Err(e) = caller.may(Action::RunSql, Resource::Site) {
+async fn query(caller: Result<Caller, ApiError>, Query(asked): Query<Asked>, body: Body) -> Response {
+    if let Err(e) = caller.and_then(|caller| caller.may(Action::RunSql, Resource::Site)) {
         return said(&e, &json!({ "error": e.message }));
     }
-    let form = axum::body::to_bytes(body, 4096).await.unwrap_or_default();
+    let form = match whole(body, 4096).await {
+        Ok(form) => form,
+        Err(e) => return said(&e, &json!({ "error": e.message })),
+    };
     let in_form =
         url::form_urlencoded::parse(&form).find(|(name, _)| name == "q").map(|(_, q)| q.into_owned());
     let text = in_form.unwrap_or(asked.q);

@@ -10,7 +10,7 @@ use http_body_util::BodyExt;
 
 use super::*;
 use crate::api::*;
-use crate::{Admin, AdminAuth, Credential, Drain};
+use crate::{Admin, AdminAuth, Credential, Drain, ObjectNames, Proof};
 
 struct FakeNode;
 
@@ -19,7 +19,7 @@ impl Admin for FakeNode {
     async fn status(&self) -> Result<SiteStatus, ApiError> {
         Err(ApiError::unavailable("no quorum"))
     }
-    async fn doctor(&self) -> Result<DoctorReport, ApiError> {
+    async fn doctor(&self, _: ObjectNames) -> Result<DoctorReport, ApiError> {
         Ok(DoctorReport { well: true, findings: Vec::new() })
     }
     async fn nodes(&self) -> Result<Vec<NodeStatus>, ApiError> {
@@ -41,7 +41,7 @@ impl Admin for FakeNode {
     async fn create_token(&self, request: TokenRequest) -> Result<NewToken, ApiError> {
         Ok(NewToken { token: "t".into(), valid_seconds: request.valid_seconds.unwrap_or(3600) })
     }
-    async fn join(&self, request: JoinRequest) -> Result<JoinAnswer, ApiError> {
+    async fn join(&self, request: JoinRequest, _proven: &(dyn Fn() + Sync)) -> Result<JoinAnswer, ApiError> {
         assert_eq!(request.token, "t", "only the token of this test reaches here");
         Err(benteng_meta::Rejection::InvalidToken.into())
     }
@@ -51,11 +51,22 @@ struct FakeAuth;
 
 #[async_trait]
 impl AdminAuth for FakeAuth {
-    async fn principal(&self, credential: Credential) -> Result<Option<Principal>, ApiError> {
+    /// A token is a role; `BEFORE>AFTER` is one that changes while its request comes.
+    async fn principal(&self, credential: Credential) -> Result<Option<(Principal, Proof)>, ApiError> {
         let Credential::Bearer(token) = credential else { return Ok(None) };
-        let role = token.parse::<Role>().ok();
-        Ok(role.map(|role| Principal { name: "x".into(), roles: vec![role], opd: None, confirmed: true }))
+        let token = token.as_str();
+        let (before, after) = token.split_once('>').unwrap_or((token, token));
+        Ok(of_role(before).map(|who| (who, Proof::Key(after.to_owned()))))
     }
+    async fn holder(&self, proof: &Proof) -> Result<Option<Principal>, ApiError> {
+        let Proof::Key(role) = proof else { return Ok(None) };
+        Ok(of_role(role))
+    }
+}
+
+fn of_role(role: &str) -> Option<Principal> {
+    let role = role.parse::<Role>().ok()?;
+    Some(Principal { name: "x".into(), roles: vec![role], opd: None, confirmed: true })
 }
 
 fn app() -> Router {
@@ -108,6 +119,8 @@ async fn requests_are_answered_by_the_rules() {
     check("GET", "/admin/v1/site/status", Some("admin"), "", (503, "unavailable")).await;
     check("GET", "/admin/v1/nothing", Some("admin"), "", (404, "not_found")).await;
     check("DELETE", "/admin/v1/site/doctor", Some("admin"), "", (405, "method_not_allowed")).await;
+    check("POST", "/admin/v1/tokens", Some("admin>gone"), "{}", (401, "unauthenticated")).await;
+    check("POST", "/admin/v1/scrub", Some("admin>auditor"), "{}", (401, "unauthenticated")).await;
     check("POST", "/admin/v1/tokens", Some("auditor"), "{}", (403, "denied")).await;
     check("POST", "/admin/v1/tokens", Some("admin"), "{", (400, "bad_request")).await;
     check("POST", "/admin/v1/tokens", Some("admin"), r#"{"valid": 1}"#, (400, "bad_request")).await;

@@ -7,7 +7,7 @@ use arrow::datatypes::{DataType, TimeUnit};
 use datafusion::scalar::ScalarValue;
 use iceberg::spec::{DataFile, Datum, ManifestFile, Operation, Snapshot};
 
-use super::{Columns, Period, State, TIME, periods};
+use super::{Columns, Period, State, TIME, is_in_reach, periods};
 use crate::tables::{Catalog, IcebergTable, Table, is_data, scalar};
 use crate::{Error, Result, Viewer};
 
@@ -134,7 +134,7 @@ pub(super) fn widened(mut spans: Vec<Span>, period: Period) -> Vec<Span> {
 
 /// Where buckets may differ from the rows of their table, as one or the other has changed. `None`: anywhere.
 pub(super) async fn stale(table: &Table, rollup: &Table, state: &State) -> Result<Option<Vec<Span>>> {
-    if rollup.metadata.uuid() != state.rollup {
+    if !state.names(rollup) || !is_in_reach(table, rollup)? {
         return Ok(None);
     }
     let rows = changed(table, Some(state.snapshot)).await?;

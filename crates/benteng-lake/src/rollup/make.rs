@@ -8,15 +8,17 @@ use futures::future::BoxFuture;
 use iceberg::spec::{PrimitiveType, Schema};
 
 use super::known::{ALWAYS, Span, stale, widened};
-use super::{Columns, PARTS, Period, ROWS, SKETCH, STATE, State, TIME, part_of, periods, primitive};
+use super::{
+    Columns, PARTS, Period, ROWS, SKETCH, STATE, State, TIME, is_in_reach, part_of, periods, primitive,
+};
 use crate::session::{literal, quoted};
-use crate::tables::{IN_FILES, Table};
+use crate::tables::{IN_FILES, Table, check_name};
 use crate::{Error, Lake, LakeSession, Result, retain};
 
 impl Lake {
     /// Brings the roll-ups of a table up to date. They belong to who owns the table.
     ///
-    /// Errors: `BadArgument`: something else has the name of one; `Conflict`: somebody else was faster.
+    /// Errors: `BadArgument`: something else has the name of one, or it is another's; `Conflict`: somebody else was faster.
     pub(crate) fn roll_up<'a>(&'a self, table: &'a Table) -> BoxFuture<'a, Result<()>> {
         async move {
             for period in periods(table.metadata.properties())? {
@@ -34,9 +36,15 @@ impl Lake {
 
 /// Makes one roll-up as its table is. Returns whether there was anything to do.
 async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: Period) -> Result<bool> {
-    let (tables, _) = session.tables()?;
+    // Earlier versions took any name.
+    check_name(name)?;
+    let (tables, viewer) = session.tables()?;
     let catalog = session.moment(tables).await?;
     let table = catalog.table(namespace, name).await?;
+    // Another's table has the name by now.
+    if table.row.owner != viewer.0.name {
+        return Ok(false);
+    }
     let Some(snapshot) = table.metadata.current_snapshot_id() else { return Ok(false) };
     let (schema, called) = (table.metadata.current_schema(), period.name(name));
     let columns = Columns::asked(schema, table.metadata.properties())?;
@@ -44,11 +52,19 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
     let (mut from, mut spans) = (kept_from(session, &table).await?, None);
     if catalog.relation(namespace, &called)?.is_some() {
         let rollup = catalog.table(namespace, &called).await?;
-        let Some(old) = old.as_ref().filter(|old| old.rollup == rollup.metadata.uuid()) else {
+        let Some(old) = old.as_ref().filter(|old| old.names(&rollup)) else {
             let why =
                 format!("{} is no roll-up of {}: rename it or drop it", rollup.called(), table.called());
             return Err(Error::BadArgument(why));
         };
+        if !is_in_reach(&table, &rollup)? {
+            return Err(Error::BadArgument(format!(
+                "{} has another owner than {}, and is not kept up to date; it may hold what the table keeps no \
+                 longer: have its owner or an administrator register the table",
+                rollup.called(),
+                table.called()
+            )));
+        }
         from = from.max(old.from).max(kept_from(session, &rollup).await?);
         if has_grown(&table, old, &columns) {
             spans = stale(&table, &rollup, old).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use arrow::record_batch::RecordBatch;
-use benteng_identity::Principal;
+use benteng_identity::Role;
 use datafusion::sql::sqlparser::ast::Statement;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
@@ -17,10 +17,15 @@ impl Lake {
         self.session_as(Viewer::site())
     }
 
-    /// A session of the site in the name of somebody, who owns what it creates.
+    /// A session of the site in the name of somebody, who owns what it creates. It reaches everybody's tables: its caller
+    /// looks whose they are.
     pub(crate) fn session_for(&self, owner: &str) -> Result<LakeSession> {
-        let site = Viewer::site().0;
-        self.session_as(Viewer(Arc::new(Principal { name: owner.to_owned(), ..(*site).clone() })))
+        self.session_as(Viewer::named(owner, Role::Admin))
+    }
+
+    /// A session that reaches what somebody owns and nothing else, whatever that user's roles are by now.
+    pub(crate) fn session_within(&self, owner: &str) -> Result<LakeSession> {
+        self.session_as(Viewer::named(owner, Role::Produsen))
     }
 
     fn session_as(&self, viewer: Viewer) -> Result<LakeSession> {

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use benteng_consensus::Group;
 use benteng_host::Host;
-use benteng_identity::{Action, Resource, authorize};
-use benteng_meta::{LakeRejection, Location, NamespaceRow, RelationKind, RelationRow, apply, query};
+use benteng_identity::{Action, Grant, Resource, authorize, grant};
+use benteng_meta::{
+    LakeRejection, Location, NamespaceRow, RelationKind, RelationRow, UserRow, apply, key, query,
+};
 use benteng_objects::{File, Objects, Snapshot};
 use futures::future::BoxFuture;
 use iceberg::spec::{ManifestContentType, ManifestEntry, ManifestFile, TableMetadata};
@@ -90,6 +92,12 @@ impl Catalog {
             Some(own) => Ok(own),
             None => Ok(query::namespace(self.snapshot.rows(), name)?),
         }
+    }
+
+    /// Whether there is such a user, who may do this whoever the owner is.
+    pub(crate) fn may_on_all(&self, user: &str, action: Action) -> Result<bool> {
+        let user: Option<UserRow> = query::get(self.snapshot.rows(), &key::user(user))?;
+        Ok(user.is_some_and(|user| user.roles.iter().any(|role| grant(*role, action) == Grant::All)))
     }
 
     /// All namespaces by name.

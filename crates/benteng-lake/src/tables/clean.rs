@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_host::{sleep, timeout};
+use benteng_host::{KvView, sleep, timeout};
 use benteng_meta::ids::{BucketId, JobId, RelationId};
 use benteng_meta::{
     Command, GatewayRow, LakeRejection, Location, NodeRow, NodeState, RelationKind, RelationRow, Spared,
@@ -275,11 +275,9 @@ impl Tables {
         mut keys: HashSet<String>,
     ) -> Result<HashSet<String>> {
         let named = self.subtract_named(catalog, bucket, &mut keys).await?;
-        let mut gone: Vec<String> = keys.iter().cloned().collect();
-        gone.sort_unstable();
-        for gone in gone.chunks(TOGETHER) {
-            let (gone, spared) = (gone.to_vec(), Vec::new());
-            self.propose(Command::SweepFiles { bucket, gone, spared }).await?;
+        let pieces = swept_together(catalog.snapshot.rows(), bucket, &keys)?;
+        for gone in pieces {
+            self.propose(Command::SweepFiles { bucket, gone, spared: Vec::new() }).await?;
         }
         for spared in named {
             match self.propose(Command::SpareFiles(Box::new(spared))).await {
@@ -394,6 +392,17 @@ impl Tables {
     }
 }
 
+/// The files of each command that buries `keys`: few, and fewer if they are large (I7).
+fn swept_together(rows: &dyn KvView, bucket: BucketId, keys: &HashSet<String>) -> Result<Vec<Vec<String>>> {
+    let mut keys: Vec<String> = keys.iter().cloned().collect();
+    keys.sort_unstable();
+    let mut pieces = Vec::new();
+    for keys in keys.chunks(TOGETHER) {
+        pieces.extend(benteng_objects::split_deletion(rows, bucket, keys)?);
+    }
+    Ok(pieces)
+}
+
 /// Keys in a folder of a place that `wanted` picks.
 fn files_below(
     catalog: &Catalog,
@@ -412,5 +421,33 @@ fn files_below(
         if !more {
             return Ok(out);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use benteng_meta::ids::{BlobId, SiteTime, StateSeq};
+    use benteng_meta::{ETag, ObjectRow, codec};
+
+    use super::*;
+
+    /// `count` like files take commands of `expected` keys.
+    fn check(count: usize, size: u64, parts: Option<u16>, expected: &[usize]) {
+        let (bucket, blob, etag) = (BucketId::default(), BlobId::default(), ETag { md5: [0; 16], parts });
+        let row = ObjectRow { blob, size, etag, modified: SiteTime(0), seq: StateSeq(0), checksum: None };
+        let keys: Vec<String> = (0..count).map(|n| format!("{n:03}")).collect();
+        let rows: BTreeMap<_, _> =
+            keys.iter().map(|name| (key::object(bucket, name.as_bytes()), codec::encode(&row))).collect();
+        let pieces = swept_together(&rows, bucket, &keys.iter().cloned().collect()).expect("readable");
+        assert_eq!(pieces.iter().map(Vec::len).collect::<Vec<_>>(), expected);
+        assert_eq!(pieces.concat(), keys);
+    }
+
+    #[test]
+    fn i7_a_sweep_is_bounded_in_files_and_in_rows() {
+        check(0, 1, None, &[]);
+        check(101, 1 << 20, None, &[100, 1]);
+        check(12, 10 << 30, Some(1280), &[5, 5, 2]);
+        check(2, 5 << 40, Some(10_000), &[1, 1]);
     }
 }

@@ -5,7 +5,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use benteng_host::{random_array, random_u64};
-use benteng_identity::{Action, Resource, authorize};
+use benteng_identity::Action;
 use benteng_meta::ids::BucketId;
 use benteng_meta::{
     Change, Command, CommitRelations, Head, LakeRejection, Looked, Rejection, RelationChange, RelationKind,
@@ -21,6 +21,7 @@ use iceberg::{TableRequirement, TableUpdate};
 use super::Tables;
 use super::catalog::{Catalog, Table, called, split};
 use super::jobs::Jobs;
+use super::names::check_name;
 use crate::{Error, Result, Viewer};
 
 /// Bytes of metadata that are stored as they are.
@@ -93,10 +94,7 @@ impl Tables {
         let viewer = &catalog.viewer;
         self.may_create(catalog, &new.namespace).await?;
         catalog.is_free(&new.namespace, &new.name)?;
-        let home = match &new.location {
-            Some(uri) => self.asked_home(viewer, uri).await?,
-            None => self.new_home(&new.namespace, &new.name).await?,
-        };
+        let home = self.home(viewer, new.location.as_deref(), (&new.namespace, &new.name)).await?;
         no_other_place(&new.properties)?;
         let partitions = new.partitions.unwrap_or_else(|| UnboundPartitionSpec::builder().build());
         let sort = new.sort.unwrap_or_else(SortOrder::unsorted_order);
@@ -114,18 +112,6 @@ impl Tables {
         let id = uuid::Builder::from_random_bytes(random_array(&*self.0.host.random)).into_uuid().simple();
         let prefix = format!("{}/{}-{id}/", folder(&apply::shown(namespace)), folder(name));
         Ok(Home { id: bucket.id, name: bucket.name, prefix })
-    }
-
-    /// A folder that the user chose: in a bucket that it may write to.
-    pub(super) async fn asked_home(&self, viewer: &Viewer, uri: &str) -> Result<Home> {
-        let uri = format!("{}/", uri.trim_end_matches('/'));
-        let (bucket, key) = split(&uri)?;
-        let bucket = self.bucket(bucket).await?;
-        if bucket.name != BUCKET {
-            let on = Resource::Bucket { name: &bucket.name, owner: &bucket.owner };
-            authorize(&viewer.0, Action::PutObject, on)?;
-        }
-        Ok(Home { id: bucket.id, name: bucket.name, prefix: key.to_owned() })
     }
 
     /// The bucket of this name. The lake's own comes to be when it is needed first, and nobody owns it.
@@ -176,6 +162,7 @@ impl Tables {
         let row = row.ok_or_else(|| LakeRejection::NoSuchRelation(called(from.0, from.1)))?;
         catalog.may(Action::ManageTable, from.0, from.1, &row)?;
         self.may_create(&catalog, to.0).await?;
+        check_name(to.1)?;
         let change = Change::Rename { id: row.id, namespace: to.0.to_owned(), name: to.1.to_owned() };
         let (namespace, name) = (from.0.to_owned(), from.1.to_owned());
         let changes = vec![RelationChange { namespace, name, change }];

@@ -31,6 +31,15 @@ pub(crate) const IN_FILES: &str = "$files";
 /// Views that stand on each other.
 const VIEWS_MAX: u8 = 16;
 
+/// Whether a statement would find a relation by this name, and not another one. Errors: `BadArgument`.
+pub(crate) fn check_name(name: &str) -> crate::Result<()> {
+    if name.ends_with(HISTORY) || name.ends_with(IN_FILES) || past::split(name).1.is_some() {
+        let why = format!("{name:?} means the files, history or past of another table; take another name");
+        return Err(Error::BadArgument(why));
+    }
+    Ok(())
+}
+
 /// The session's catalogues, with the lake's as it was at one moment.
 #[derive(Clone)]
 pub(crate) struct Moment {
@@ -146,7 +155,7 @@ impl SchemaProvider for Namespace {
         }
         if let Some(of) = name.strip_suffix(IN_FILES) {
             let table = catalog.table(&self.namespace, of).await?;
-            return Ok(Some(Arc::new(IcebergTable::current(table)?.in_files())));
+            return Ok(Some(Arc::new(IcebergTable::current(table)?.in_files().read_only())));
         }
         match catalog.relation(&self.namespace, name)? {
             Some(row) if row.kind == RelationKind::View => {
@@ -182,6 +191,12 @@ impl Moment {
         if self.depth >= VIEWS_MAX {
             let why = format!("view {called} stands on more than {VIEWS_MAX} others, or on itself");
             return Err(Error::BadArgument(why));
+        }
+        // The site reads all, and tells others what it found.
+        if self.catalog.viewer.is_site() && !self.catalog.is_trusted(view)? {
+            let what = format!("view {called}, whose author may not read all tables, as the site's source");
+            let instead = "DROP the view and CREATE it as an administrator (OR REPLACE keeps the owner)";
+            return Err(Error::NotSupported { what, instead });
         }
         let Some(sql) = view.own_definition() else {
             let what = format!("view {called}, written for another engine,");

@@ -138,6 +138,11 @@ impl IcebergTable {
         IcebergTable { rows: Rows::InFiles, rollups: Arc::default(), ..self }
     }
 
+    /// The same, taken for a state that is past: nothing is written to it.
+    pub(crate) fn read_only(self) -> IcebergTable {
+        IcebergTable { past: true, ..self }
+    }
+
     /// The same, with its roll-ups, those with the longest buckets first.
     pub(crate) fn with_rollups(self, rollups: Arc<[Rollup]>) -> IcebergTable {
         IcebergTable { rollups, ..self }

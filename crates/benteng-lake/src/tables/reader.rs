@@ -20,15 +20,13 @@ use parquet::arrow::ProjectionMask;
 use parquet::arrow::arrow_reader::ArrowReaderOptions;
 use parquet::arrow::async_reader::{AsyncFileReader, ParquetRecordBatchStreamBuilder};
 use parquet::errors::{ParquetError, Result};
-use parquet::file::metadata::{PageIndexPolicy, ParquetMetaData, ParquetMetaDataReader};
+use parquet::file::metadata::ParquetMetaData;
 
 use super::cache::{Cache, gather};
 use super::catalog::Table;
 use super::deletes::Constants;
 use super::types::{as_stored, field_id};
 
-/// Bytes of a file's end that are read at once: most footers are shorter.
-const FOOTER: usize = 64 << 10;
 /// Neighbours within this are one read: a frame of a body is that long, so the gap is decrypted anyway.
 const GAP: u64 = 64 << 10;
 
@@ -139,10 +137,7 @@ impl AsyncFileReader for Reader {
                 return Ok(footer);
             }
             let size = self.file.size();
-            let reader = ParquetMetaDataReader::new()
-                .with_page_index_policy(PageIndexPolicy::Optional)
-                .with_prefetch_hint(Some(FOOTER));
-            let footer = Arc::new(reader.load_and_finish(&mut *self, size).await?);
+            let footer = Arc::new(crate::footer::load(&mut *self, size).await?);
             self.cache.keep_footer(&self.file, &footer);
             Ok(footer)
         }

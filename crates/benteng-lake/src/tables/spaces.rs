@@ -2,13 +2,16 @@
 
 use std::collections::HashMap;
 
-use benteng_identity::{Action, Resource, authorize};
+use benteng_identity::{Action, Resource, SITE_SCHEMAS, authorize};
 use benteng_meta::ids::Oid;
 use benteng_meta::{Command, LakeRejection, NamespaceRow, apply};
 
 use super::Tables;
 use super::catalog::{Catalog, PUBLIC, SYSTEM};
 use crate::{Error, Result, Viewer};
+
+/// Schemas that are always there: a namespace of their name would hide them from everybody.
+const FIXED: [&str; 3] = [SYSTEM, "pg_catalog", "information_schema"];
 
 impl Tables {
     /// Creates a namespace. Errors: `Denied`, `Catalog(NamespaceExists | InvalidName)`.
@@ -18,12 +21,7 @@ impl Tables {
         name: &str,
         properties: HashMap<String, String>,
     ) -> Result<()> {
-        authorize(&viewer.0, Action::ManageSchema, Resource::Site)?;
-        if name == SYSTEM {
-            return Err(LakeRejection::NamespaceExists(name.to_owned()).into());
-        }
-        // Nobody owns the schema that is everybody's.
-        let owner = if name == PUBLIC { String::new() } else { viewer.0.name.clone() };
+        let owner = founder(viewer, name)?;
         let properties = properties.into_iter().collect();
         self.propose(Command::CreateNamespace { name: name.to_owned(), owner, properties }).await
     }
@@ -49,11 +47,10 @@ impl Tables {
 
     /// Creates a namespace as part of a transaction. Errors: `Denied`, `Catalog(NamespaceExists)`.
     pub(crate) fn begin_namespace(&self, catalog: &Catalog, name: &str) -> Result<()> {
-        authorize(&catalog.viewer.0, Action::ManageSchema, Resource::Site)?;
-        if name == SYSTEM || catalog.namespace(name)?.is_some() {
+        let owner = founder(&catalog.viewer, name)?;
+        if catalog.namespace(name)?.is_some() {
             return Err(LakeRejection::NamespaceExists(apply::shown(name)).into());
         }
-        let owner = if name == PUBLIC { String::new() } else { catalog.viewer.0.name.clone() };
         let (oid, created) = (Oid::default(), self.0.group.site_time());
         catalog.work.create_space(name, NamespaceRow { oid, owner, created, properties: Vec::new() });
         Ok(())
@@ -90,6 +87,21 @@ impl Tables {
         }
         Ok(())
     }
+}
+
+/// Who is to own a new namespace. Errors: `Denied`, `Catalog(NamespaceExists)`.
+fn founder(viewer: &Viewer, name: &str) -> Result<String> {
+    authorize(&viewer.0, Action::ManageSchema, Resource::Site)?;
+    if FIXED.contains(&name) {
+        return Err(LakeRejection::NamespaceExists(name.to_owned()).into());
+    }
+    if SITE_SCHEMAS.contains(&name) {
+        // Nobody's: it takes a role that has all of it anyway.
+        authorize(&viewer.0, Action::ManageSchema, Resource::Schema { name, owner: "" })?;
+        return Ok(String::new());
+    }
+    // Nobody owns the schema that is everybody's.
+    Ok(if name == PUBLIC { String::new() } else { viewer.0.name.clone() })
 }
 
 fn owned(catalog: &Catalog, name: &str) -> Result<()> {

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use super::Tables;
 use super::catalog::{Catalog, Table, called, split};
 use super::commit::{BUCKET, Home, NewTable, TableChange};
+use super::names::check_name;
 use super::work::Own;
 use crate::{Error, Result, Viewer};
 
@@ -24,9 +25,6 @@ impl Tables {
     ///
     /// Errors: as [`Tables::create_table`]; `Denied` for a place that the user may not write to.
     pub async fn stage(&self, viewer: &Viewer, new: NewTable) -> Result<Table> {
-        if new.location.is_some() {
-            self.home(viewer, new.location.as_deref(), (&new.namespace, &new.name)).await?;
-        }
         self.draft(&self.catalog(viewer).await?, new).await
     }
 
@@ -65,16 +63,28 @@ impl Tables {
         asked: Option<&str>,
         name: (&str, &str),
     ) -> Result<Home> {
-        let Some(uri) = asked else { return self.new_home(name.0, name.1).await };
+        match asked {
+            Some(uri) => self.asked_home(viewer, uri).await,
+            None => self.new_home(name.0, name.1).await,
+        }
+    }
+
+    /// A folder that the user chose. Whoever owns a table reads all of its folder: so it is in a bucket that the user may
+    /// write to, or of the site's making and no table's, dropped or not.
+    pub(super) async fn asked_home(&self, viewer: &Viewer, uri: &str) -> Result<Home> {
         let folder = format!("{}/", uri.trim_end_matches('/'));
         let (bucket, key) = split(&folder)?;
-        // Whoever owns a table reads all of its folder: in the site's own bucket nobody chooses one around others'.
-        if bucket != BUCKET || !is_of_our_making(key) {
-            let bucket = self.bucket(bucket).await?;
-            let on = Resource::Bucket { name: &bucket.name, owner: &bucket.owner };
-            authorize(&viewer.0, Action::PutObject, on)?;
+        let bucket = self.bucket(bucket).await?;
+        let on = Resource::Bucket { name: &bucket.name, owner: &bucket.owner };
+        if let Err(denied) = authorize(&viewer.0, Action::PutObject, on) {
+            // Not the transaction's state: that may be older than the table.
+            let now = self.0.objects.snapshot().await?;
+            let taken = query::location_of(now.rows(), bucket.id, key)?.is_some();
+            if taken || bucket.name != BUCKET || !is_of_our_making(key) {
+                return Err(denied.into());
+            }
         }
-        self.asked_home(viewer, uri).await
+        Ok(Home { id: bucket.id, name: bucket.name, prefix: key.to_owned() })
     }
 
     /// The row of a relation that is not there yet: its version is 0.
@@ -94,8 +104,9 @@ impl Tables {
 }
 
 impl Catalog {
-    /// Whether a relation may get this name. Errors: `Catalog(RelationExists)`, whoever may see it.
+    /// Whether a relation may get this name. Errors: `Catalog(RelationExists)`, whoever may see it; `BadArgument`.
     pub(crate) fn is_free(&self, namespace: &str, name: &str) -> Result<()> {
+        check_name(name)?;
         match self.work.own(namespace, name) {
             Some(Own::Gone) => return Ok(()),
             Some(Own::There(_)) => return Err(LakeRejection::RelationExists(called(namespace, name)).into()),

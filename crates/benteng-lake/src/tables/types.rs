@@ -7,6 +7,7 @@ use std::sync::Arc;
 use arrow::array::{ArrayRef, AsArray, FixedSizeBinaryArray, StringArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, Field, FieldRef, Fields, Schema, SchemaRef, TimeUnit};
+use benteng_sheets::width::{WIDTH_MAX, width};
 use datafusion::error::DataFusionError;
 use datafusion::scalar::ScalarValue;
 use iceberg::spec::{
@@ -133,9 +134,12 @@ fn primitive(of: &PrimitiveType) -> Result<DataType> {
         PrimitiveType::TimestamptzNs => DataType::Timestamp(TimeUnit::Nanosecond, utc()),
         PrimitiveType::String => DataType::Utf8,
         PrimitiveType::Uuid => DataType::FixedSizeBinary(16),
-        PrimitiveType::Fixed(bytes) => match i32::try_from(*bytes) {
-            Ok(bytes) => DataType::FixedSizeBinary(bytes),
-            Err(_) => return Err(too_large(format!("{of}"))),
+        PrimitiveType::Fixed(bytes) => match i32::try_from(*bytes).map(DataType::FixedSizeBinary) {
+            Ok(kind) if width(&kind) <= WIDTH_MAX => kind,
+            _ => {
+                let what = format!("each value of the type {of} takes more than {WIDTH_MAX} bytes");
+                return Err(Error::TooLarge { what });
+            }
         },
         PrimitiveType::Binary => DataType::Binary,
         #[allow(unreachable_patterns, reason = "a newer iceberg may know more")]

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use benteng_identity::Action;
-use benteng_meta::{Head, LakeRejection, RelationKind, RelationRow};
+use benteng_meta::{Head, LakeRejection, RelationKind, RelationRow, query};
 use iceberg::ViewUpdate;
 use iceberg::spec::{
     Schema, ViewFormatVersion, ViewMetadata, ViewMetadataBuilder, ViewRepresentation, ViewVersion,
@@ -81,6 +81,17 @@ impl Catalog {
         let bytes = gather(file.read(0..file.size()).await?).await?;
         let metadata = serde_json::from_slice(&bytes).map_err(|e| Error::BadMetadata(e.to_string()))?;
         Ok(View { namespace: namespace.to_owned(), name: name.to_owned(), row, metadata })
+    }
+
+    /// Whether a view's owner, and who changed it last, may read all tables: they learn nothing by the site's reading it.
+    pub(super) fn is_trusted(&self, view: &View) -> Result<bool> {
+        let last = query::relation_commits(self.snapshot.rows(), view.row.id, 1)?;
+        for name in last.iter().map(|(_, commit)| &commit.by).chain([&view.row.owner]) {
+            if !self.may_on_all(name, Action::ReadTable)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 }
 

@@ -139,8 +139,8 @@ fn connect_on(host: Host, fake: impl S3) -> DuplexStream {
     let service = hyper::service::service_fn(move |request| {
         let front = Arc::clone(&front);
         async move {
-            let busy = benteng_host::Seats::new(1).take().await.busy();
-            Ok::<_, std::convert::Infallible>(front.handle(request, busy).await)
+            let seat = benteng_host::Seats::new(1).take().await;
+            Ok::<_, std::convert::Infallible>(front.handle(request, seat).await)
         }
     });
     tokio::spawn(async move {

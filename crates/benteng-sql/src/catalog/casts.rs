@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arrow::datatypes::{DataType, Field, FieldRef, TimeUnit};
+use benteng_lake::BoundedArrays;
 use datafusion::error::Result;
 use datafusion::logical_expr::planner::TypePlanner;
 use datafusion::sql::sqlparser::ast::DataType as Named;
@@ -32,7 +33,7 @@ impl TypePlanner for TypeNames {
                     None => return Ok(None),
                 }
             }
-            _ => return Ok(None),
+            _ => return BoundedArrays.plan_type_field(name),
         };
         // Without metadata: the engine keeps that of what is cast.
         Ok(Some(Arc::new(Field::new("", kind, true))))

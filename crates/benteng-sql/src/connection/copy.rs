@@ -227,7 +227,7 @@ impl Connection {
                 ended?;
                 return Err(SqlError::new("XX000", "the rows were not awaited").into());
             }
-            taken = take(source, format.clone(), &mut columns, rows) => taken?,
+            taken = take(self, source, format.clone(), &mut columns, rows) => taken?,
         }
         let stored = watch.over(wire, load).await??;
         Ok(usize::try_from(stored).unwrap_or(usize::MAX))
@@ -271,6 +271,7 @@ fn kinds(format: &Format, columns: usize) -> (i8, i16) {
 
 /// Passes rows on until all have come. Errors: those of [`Source::next`]; what is wrong with a row.
 async fn take(
+    connection: &Connection,
     mut source: Source<'_>,
     format: Format,
     columns: &mut Columns,
@@ -297,6 +298,8 @@ async fn take(
             if !columns.is_empty() {
                 pass(Coming::Rows(columns.take()?)).await;
             }
+            // The end commits, and the client says when it comes.
+            connection.recheck().await?;
             pass(Coming::End).await;
             return Ok(());
         }

@@ -62,7 +62,7 @@ impl Connection {
         let text = sessions::shown(&sql).to_owned();
         let read = self.door.lake.runtime().run(async move { statement::read_one(&sql) });
         let statement = watch.over(wire, read).await???;
-        self.may_run(&statement)?;
+        self.admit(&statement).await?;
         let mut hints = hints;
         let shape = match &statement {
             Statement::Query(query) | Statement::Write(query) => {
@@ -144,7 +144,7 @@ impl Connection {
         // Out of the table while it runs; an error leaves it out: the portal is over then.
         let mut portal = self.names.portals.remove(name).ok_or_else(|| no_portal(name))?;
         let prepared = Arc::clone(&portal.prepared);
-        self.may_run(&prepared.statement)?;
+        self.admit(&prepared.statement).await?;
         let what = match &prepared.statement {
             Statement::Empty => {
                 self.names.portals.insert(name.to_owned(), portal);

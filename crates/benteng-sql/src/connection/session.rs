@@ -193,7 +193,7 @@ impl Connection {
             self.session.rollback();
             return Ok("ROLLBACK");
         }
-        self.session.commit().await?;
+        self.commit().await?;
         Ok("COMMIT")
     }
 

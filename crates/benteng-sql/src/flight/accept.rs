@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arrow_flight::flight_service_server::FlightServiceServer;
-use benteng_host::{AnswerBody, Fut, Host, Listener, Seat, Seats, Stream, Task, sleep, timeout};
+use benteng_host::{Fut, Host, Listener, Seat, Seats, Stream, Task, sleep, timeout};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -16,9 +16,13 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio_rustls::TlsAcceptor;
+use tonic::body::Body;
 use tonic::codegen::Service;
+use tonic::metadata::MetadataMap;
 
+use super::Door;
 use super::service::Calls;
+use super::status::status;
 use crate::door::told_to_stop;
 
 /// A TLS handshake that is not done by then is given up.
@@ -32,11 +36,14 @@ const ALIVE_WITHIN: Duration = Duration::from_secs(20);
 const CALLS_MAX: u32 = 128;
 /// Bytes of headers of one call.
 const HEADERS_MAX: u32 = 16 << 10;
+/// The one call without a login. Its messages are never read.
+const HANDSHAKE: &str = "/arrow.flight.protocol.FlightService/Handshake";
 
 /// What all connections need.
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) host: Host,
+    pub(super) door: Arc<Door>,
     pub(super) calls: FlightServiceServer<Calls>,
     pub(super) tls: Option<TlsAcceptor>,
     pub(super) seats: Arc<Seats>,
@@ -95,8 +102,8 @@ async fn serve(socket: Box<dyn Stream>, seat: Arc<Seat>, shared: Shared) {
 }
 
 async fn talk<S: Stream + 'static>(socket: S, seat: Arc<Seat>, shared: Shared) {
-    let Shared { host, calls, mut stopping, .. } = shared;
-    let service = Answering { calls, seat: Arc::clone(&seat) };
+    let Shared { host, door, calls, mut stopping, .. } = shared;
+    let service = Answering { door, calls, seat: Arc::clone(&seat) };
     let tasks = CallTasks::default();
     let _end = EndOnDrop(tasks.clone());
     let connection = http2::Builder::new(tasks)
@@ -112,12 +119,15 @@ async fn talk<S: Stream + 'static>(socket: S, seat: Arc<Seat>, shared: Shared) {
         ended = connection.as_mut() => ended,
         () = seat.asked_to_leave() => {
             connection.as_mut().graceful_shutdown();
-            match timeout(host.clock.as_ref(), LEAVE_WITHIN, connection.as_mut()).await {
-                Ok(ended) => ended,
-                // A call came in between: it is the last one.
-                Err(_) if seat.is_busy() => connection.await,
-                // Silent, or no client of HTTP/2 at all.
-                Err(_) => return,
+            loop {
+                let was_busy = seat.is_busy();
+                match timeout(host.clock.as_ref(), LEAVE_WITHIN, connection.as_mut()).await {
+                    Ok(ended) => break ended,
+                    // A proven call came in between; after its end its last bytes get a whole round.
+                    Err(_) if was_busy || seat.is_busy() => {}
+                    // Silent, a stranger, or no client of HTTP/2 at all.
+                    Err(_) => return,
+                }
             }
         }
         () = told_to_stop(&mut stopping) => {
@@ -133,18 +143,32 @@ async fn talk<S: Stream + 'static>(socket: S, seat: Arc<Seat>, shared: Shared) {
 
 /// Answers the calls of one connection. Named types: of closures here no task can be made (rust-lang/rust#102211).
 struct Answering {
+    door: Arc<Door>,
     calls: FlightServiceServer<Calls>,
     seat: Arc<Seat>,
 }
 
 impl hyper::service::Service<hyper::Request<Incoming>> for Answering {
-    type Response = hyper::Response<AnswerBody<tonic::body::Body>>;
+    type Response = hyper::Response<Body>;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
-        let (busy, answer) = (self.seat.busy(), self.calls.clone().call(request));
-        Box::pin(async move { Ok(answer.await?.map(|body| busy.until_sent(body))) })
+        let door = Arc::clone(&self.door);
+        let headers =
+            (request.uri().path() != HANDSHAKE).then(|| MetadataMap::from_headers(request.headers().clone()));
+        let (seat, answer) = (Arc::clone(&self.seat), self.calls.clone().call(request));
+        Box::pin(async move {
+            // The seat is idle until the caller is proven, so throughout a handshake: strangers lock nobody out.
+            let Some(headers) = headers else { return answer.await };
+            // Once awaited, `answer` gathers a whole message: not a stranger's (I7). It looks the caller up again,
+            // since a login may end while its message is on the way.
+            if let Err(e) = door.logins.caller(&headers).await {
+                return Ok(status(&e).into_http::<Body>());
+            }
+            let busy = seat.busy();
+            Ok(answer.await?.map(|body| Body::new(busy.until_sent(body))))
+        })
     }
 }
 

@@ -1,5 +1,6 @@
 //! Who calls. A handshake with user and password gives a token that goes with every later call; an access key is
-//! a token by itself. The user is looked up at each call: whoever was disabled or lost a role is out at once.
+//! a token by itself. The user is looked up at each call: whoever was deleted, lost a role or has another
+//! password is out at once.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -10,10 +11,10 @@ use base64::engine::{DecodePaddingMode, Engine as _};
 use benteng_host::{Host, random_array};
 use benteng_identity::{Identity, Principal, Role, Secret};
 use benteng_lake::{Lake, LakeSession};
+use bytes::Bytes;
 use datafusion::execution::context::SessionContext;
 use futures::future::BoxFuture;
 use ring::digest::{SHA256, digest};
-use tokio::sync::Semaphore;
 use tonic::metadata::MetadataMap;
 
 use super::prepared::{Handle, Prepared};
@@ -28,8 +29,6 @@ const BASE64: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-/// Passwords that are checked at one time: each costs 10 ms of a core, and guessing must not take all cores.
-const CHECKS_MAX: usize = 4;
 /// Longer headers are refused unread.
 const HEADER_MAX: usize = 4096;
 /// Logins of the door; one more ends the one that was not used for the longest time.
@@ -57,32 +56,39 @@ pub enum Credential {
     Known {
         /// The user's name.
         user: String,
+        /// Of the password that it has proved: the name may be another's by now.
+        salt: Bytes,
     },
 }
 
 /// Tells callers apart: [`Identity`], or memory in tests.
 pub trait Callers: Send + Sync + 'static {
-    /// The user whom a credential proves; `None`: nobody, or disabled.
+    /// The user whom a credential proves, and the salt of its password (empty for a key); `None`: nobody, or disabled.
     fn caller(
         &self,
         credential: Credential,
-    ) -> BoxFuture<'static, Result<Option<Principal>, benteng_identity::Error>>;
+    ) -> BoxFuture<'static, Result<Option<(Principal, Bytes)>, benteng_identity::Error>>;
 }
 
 impl Callers for Identity {
     fn caller(
         &self,
         credential: Credential,
-    ) -> BoxFuture<'static, Result<Option<Principal>, benteng_identity::Error>> {
+    ) -> BoxFuture<'static, Result<Option<(Principal, Bytes)>, benteng_identity::Error>> {
         let identity = self.clone();
         Box::pin(async move {
             match credential {
-                Credential::Password { user, password } => identity.password(&user, password.expose()).await,
+                Credential::Password { user, password } => identity.login(&user, password.expose()).await,
                 Credential::Key { id, secret } => {
                     let found = identity.access_key(&id).await?;
-                    Ok(found.filter(|(_, known)| known.same_as(secret.expose())).map(|(user, _)| user))
+                    Ok(found
+                        .filter(|(_, known)| known.same_as(secret.expose()))
+                        .map(|(user, _)| (user, Bytes::new())))
                 }
-                Credential::Known { user } => identity.principal(&user).await,
+                Credential::Known { user, salt } => {
+                    let found = identity.still(&user, &salt).await?;
+                    Ok(found.map(|user| (user, salt)))
+                }
             }
         })
     }
@@ -94,13 +100,14 @@ type View = (Arc<Principal>, LakeSession);
 /// One login: what its calls share.
 pub(super) struct Login {
     user: String,
+    salt: Bytes,
     view: Mutex<Option<View>>,
     prepared: Mutex<Recent<Handle, Arc<Prepared>>>,
 }
 
 impl Login {
-    fn new(user: String, idle: Duration) -> Login {
-        Login { user, view: Mutex::default(), prepared: Mutex::new(Recent::new(PREPARED_MAX, idle)) }
+    fn new(user: String, salt: Bytes, idle: Duration) -> Login {
+        Login { user, salt, view: Mutex::default(), prepared: Mutex::new(Recent::new(PREPARED_MAX, idle)) }
     }
 
     pub(super) fn prepared(&self) -> MutexGuard<'_, Recent<Handle, Arc<Prepared>>> {
@@ -121,7 +128,6 @@ pub(super) struct Logins {
     callers: Box<dyn Callers>,
     lake: Lake,
     template: SessionContext,
-    checks: Semaphore,
     idle: Duration,
     /// By SHA-256 of the token: how long a look-up takes says nothing of the tokens that there are.
     logins: Mutex<Recent<[u8; 32], Arc<Login>>>,
@@ -140,7 +146,6 @@ impl Logins {
             callers,
             lake,
             template,
-            checks: Semaphore::new(CHECKS_MAX),
             idle,
             logins: Mutex::new(Recent::new(LOGINS_MAX, idle)),
         }
@@ -159,14 +164,12 @@ impl Logins {
                 SqlError::new("28000", "a handshake needs user and password").hint("send them as `Basic`")
             );
         };
-        let turn = self.checks.acquire().await;
-        let _turn = turn.map_err(|_| SqlError::new("57P01", "the door is closing"))?;
         let credential = Credential::Password { user: user.clone(), password };
-        let Some(principal) = self.ask(credential).await? else {
+        let Some((principal, salt)) = self.ask(credential).await? else {
             let text = format!("password authentication failed for user \"{}\"", user.escape_debug());
             return Err(refused(SqlError::new("28P01", text)));
         };
-        let login = Arc::new(Login::new(user, self.idle));
+        let login = Arc::new(Login::new(user, salt, self.idle));
         self.view(&login, principal).map_err(refused)?;
         let token = URL_SAFE_NO_PAD.encode(random_array::<32>(self.host.random.as_ref()));
         tracing::info!(principal = login.user, "flight sql login");
@@ -193,19 +196,19 @@ impl Logins {
             (Some((id, secret)), _) => {
                 Credential::Key { id: id.to_owned(), secret: Secret::new(secret.to_owned()) }
             }
-            (None, Some(login)) => Credential::Known { user: login.user.clone() },
+            (None, Some(login)) => Credential::Known { user: login.user.clone(), salt: login.salt.clone() },
             (None, None) => {
                 return Err(
                     SqlError::new("28000", "the login is not known or has ended").hint("connect again")
                 );
             }
         };
-        let Some(principal) = self.ask(credential).await? else {
+        let Some((principal, salt)) = self.ask(credential).await? else {
             self.logins().remove(&key);
             return Err(refused(SqlError::new("28000", "the login is not valid, or not any more")));
         };
         let login = found.unwrap_or_else(|| {
-            let login = Arc::new(Login::new(principal.name.clone(), self.idle));
+            let login = Arc::new(Login::new(principal.name.clone(), salt, self.idle));
             self.logins().insert(key, Arc::clone(&login), self.host.clock.now());
             login
         });
@@ -221,7 +224,7 @@ impl Logins {
         Ok(())
     }
 
-    async fn ask(&self, credential: Credential) -> Result<Option<Principal>, SqlError> {
+    async fn ask(&self, credential: Credential) -> Result<Option<(Principal, Bytes)>, SqlError> {
         self.callers.caller(credential).await.map_err(|e| {
             tracing::warn!(error = %e, "flight sql login could not be checked");
             let code = if e.is_retryable() { "57P03" } else { "XX000" };

@@ -95,6 +95,10 @@ pub(crate) fn code(error: Option<tokio_postgres::Error>) -> String {
     error.code().map_or_else(|| panic!("no SQLSTATE: {error:?}"), |code| code.code().to_owned())
 }
 
+/// Made once: every statement asks for it.
+static VERIFIER: std::sync::LazyLock<Scram> =
+    std::sync::LazyLock::new(|| make_scram(PASSWORD, [7; 16], 4096));
+
 /// Users: `admin` (admin), `ana` (sistem), `auditor`.
 struct Users;
 
@@ -112,7 +116,7 @@ impl Logins for Users {
         let user = user.to_owned();
         Box::pin(async move {
             let principal = |role| Principal { name: user, roles: vec![role], opd: None, confirmed: true };
-            Ok(role.map(|role| (principal(role), make_scram(PASSWORD, [7; 16], 4096))))
+            Ok(role.map(|role| (principal(role), Scram::clone(&VERIFIER))))
         })
     }
 }

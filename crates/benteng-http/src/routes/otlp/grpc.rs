@@ -105,6 +105,7 @@ async fn read(feeds: &Feeds, caller: &Caller, headers: &HeaderMap, body: Body) -
             "an export is one whole message; this one is cut off, or more follows",
         ));
     }
+    caller.still_stands().await?;
     Sent::new(packing, all.split_off(HEAD).freeze(), request_key(caller, headers), room).await
 }
 
