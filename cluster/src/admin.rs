@@ -24,6 +24,8 @@ pub(crate) use auth::{ADMIN, Auth, Privileged};
 /// How long a join token is valid if nobody says otherwise.
 const TOKEN_SECONDS: u32 = 3600;
 const TOKEN_SECONDS_MAX: u32 = 7 * 24 * 3600;
+/// How a token begins that may give up last copies. The site knows the hash of all of it, so no holder can add that.
+const TOKEN_ACCEPTS_LOSS: &str = "btjoin-loss-";
 /// Names of nodes and zones, addresses: longer ones are refused.
 const TEXT_MAX: usize = 255;
 
@@ -128,7 +130,8 @@ impl Admin for NodeAdmin {
         if let Some(old) = request.replaces.filter(|_| !accept_loss) {
             self.check_copies_are_spare(NodeId(old)).await?;
         }
-        let token = format!("btjoin-{}", hex::encode(random_array::<32>(self.host.random.as_ref())));
+        let prefix = if accept_loss { TOKEN_ACCEPTS_LOSS } else { "btjoin-" };
+        let token = format!("{prefix}{}", hex::encode(random_array::<32>(self.host.random.as_ref())));
         let command = Command::CreateJoinToken {
             hash: hash(&token),
             valid: i64::from(valid_seconds) * 1_000_000,
@@ -159,6 +162,9 @@ impl Admin for NodeAdmin {
             return Err(ApiError::new(StatusCode::CONFLICT, "other_token", text));
         }
         self.check_replaceable(token.replaces).await?;
+        if let Some(old) = token.replaces.filter(|_| !request.token.starts_with(TOKEN_ACCEPTS_LOSS)) {
+            self.check_copies_are_still_spare(old).await?;
+        }
         let node = node_row(&request)?;
         let name = node.name.clone();
         let command = Command::AddNode { node, token: hash(&request.token) };

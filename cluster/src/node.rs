@@ -225,8 +225,10 @@ fn core_options(
 ) -> Result<NodeOptions> {
     let dir = config.node.data_dir.clone();
     let kv = open_kv(config, &dir, me)?;
+    let kv_dir = dir.join("kv");
     let mut options =
         NodeOptions::new(host.clone(), dir, kv, root.clone(), me, secure, config.listen.rpc.clone());
+    options.group_options = Box::new(move |group| benteng_consensus::GroupOptions { kv_dir, ..group });
     options.doors = formation::doors(config);
     options.epoch = formation.recovery_epoch();
     if let Origin::Join { peers } = &formation.origin {

@@ -1,9 +1,11 @@
 """A disk that turns read-only under a running node, as ext4 does when it meets an error (J6); one that loses its power (I1);
-one on which bits flip while the page cache shows the right ones, and one with sectors that cannot be read (I4)."""
+one on which bits flip while the page cache shows the right ones, and one with sectors that cannot be read (I4); one too full for a snapshot (O6)."""
 
 import fcntl
 import hashlib
 import os
+import shutil
+import signal
 import struct
 import subprocess
 import sys
@@ -254,3 +256,26 @@ def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, req
             site.whole(3)
             assert scrubbed()["store_rebuilt"] == rebuilt
         assert third.s3().get_object(Bucket="arsip", Key="akta")["Body"].read() == body
+
+
+def test_o6_a_snapshot_that_does_not_fit_waits_for_room(binary, tmp_path, place):
+    with Site(binary, tmp_path) as site:
+        first = site.found()
+        site.grown("second", "third", dirs={"third": place / "data"})
+        third = site.nodes["third"]
+        third.end(signal.SIGTERM)
+        site.env |= {"AWS_ACCESS_KEY_ID": site.key["access_key_id"], "AWS_SECRET_ACCESS_KEY": site.key["secret_access_key"]}
+        # 250 MB of state, in more entries than the log keeps.
+        site.run("bench", "s3", "--endpoint", f"http://127.0.0.1:{first.ports['s3']}", "--ops", "put", "--bucket", "arsip", "--keep",
+                 "--size", "4KiB", "--concurrency", "32", "--requests", "60000", "--seconds", "900", timeout=960)
+        first.s3().put_object(Bucket="arsip", Key="last", Body=b"isi")
+        run("fallocate", "-l", shutil.disk_usage(place).free - (100 << 20), place / "other")
+
+        third.start()
+        until("the wait", lambda: "a snapshot waits for room" in third.said())
+        assert shutil.disk_usage(place).free > 0
+        (place / "other").unlink()
+        until("the node", third.is_ready)
+        site.whole(3)
+        assert third.s3().get_object(Bucket="arsip", Key="last")["Body"].read() == b"isi"
+        assert "No space left" not in third.said()

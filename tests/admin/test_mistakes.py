@@ -50,6 +50,17 @@ def test_s8_the_only_node_gets_new_hardware(site):
     serves(site.nodes["second"])
 
 
+def test_s8_the_second_of_two_is_lost_and_the_refusal_says_the_way(site):
+    site.grown("second")
+    site.nodes["second"].end()
+    said = site.run("node", "add", "--replace", "2", code=1)
+    assert "node remove 2 --accept-one-voter" in said and "without --replace" in said, said
+    site.run("node", "remove", "2", "--accept-one-voter")
+    site.add("fresh")
+    site.whole(2)
+    serves(site.nodes["fresh"])
+
+
 def test_s8_the_wrong_node_is_named_while_another_is_down(site):
     site.grown("second", "third")
     first, _, third = site.nodes.values()
@@ -72,6 +83,7 @@ def test_a_last_copy_is_given_up_only_by_word_and_what_is_lost_has_a_name(site):
     site.grown("third")
     first, second, third = site.nodes.values()
     second.end()
+    early = site.json("node", "add", "--replace", "2")["token"]
     # The one chunk rots while nobody can mend it. Other segments are empty there.
     for node in (first, third):
         [segment] = [path for path in (node.data_dir / "chunks").glob("*.seg") if any(stretch(path))]
@@ -85,7 +97,12 @@ def test_a_last_copy_is_given_up_only_by_word_and_what_is_lost_has_a_name(site):
     assert "copy of 1 chunks" in said and '"arsip/only"' in said and "--accept-loss" in said, said
     token = site.json("node", "add", "--replace", "2", "--accept-loss")["token"]
     fresh = Node(site, "fresh", site.folder / "fresh")
-    site.run("join", "--site", first.url, "--token", token, "--config", str(fresh.file))
+    join = ["join", "--site", first.url, "--config", str(fresh.file), "--token"]
+    # A token from before the rot gives nothing up, whatever its holder makes of it.
+    said = site.run(*join, early, code=1)
+    assert "only good copy" in said and "--accept-loss" in said and "arsip" not in said, said
+    site.run(*join, early.replace("btjoin-", "btjoin-loss-"), code=1)
+    site.run(*join, token)
     assert '"arsip/only"' in site.run("site", "doctor", code=1)
     assert '"arsip/only"' in site.run("node", "remove", "fresh", "--accept-one-voter", code=1)
     site.env = {"BENTENG_ADMIN_USER": "budi", "BENTENG_ADMIN_PASSWORD": auditor["password"]}

@@ -2,8 +2,8 @@
 //! And what would be lost with it, by name.
 
 use benteng_http::ApiError;
-use benteng_meta::Rejection;
 use benteng_meta::ids::NodeId;
+use benteng_meta::{NodeState, Rejection, query};
 use benteng_objects::{Loss, NodeView};
 use http::StatusCode;
 
@@ -15,13 +15,29 @@ impl NodeAdmin {
     pub(super) async fn check_replaceable(&self, old: Option<NodeId>) -> Result<(), ApiError> {
         let Some(old) = old else { return Ok(()) };
         if !self.objects.reaches(old).await {
-            return Ok(());
+            return self.check_others_acknowledge(old).await;
         }
         let text = format!(
             "node {old} runs, and a replacement would give up at once what only it holds. Add the new machine \
              without --replace, then `benteng node drain {old}` and `benteng node remove {old}`. If its disks are lost, stop it first"
         );
         Err(ApiError::new(StatusCode::CONFLICT, "node_runs", text))
+    }
+
+    /// Without the second of two nodes, token and join would be applied and never answered (S8).
+    async fn check_others_acknowledge(&self, old: NodeId) -> Result<(), ApiError> {
+        let view = self.group.read().await?;
+        let mut members = query::nodes(view.as_ref())?;
+        members.retain(|(_, row)| row.state != NodeState::Removed);
+        let is_one_of_two = members.len() == 2 && members.iter().any(|(node, _)| *node == old);
+        if !is_one_of_two || query::site(view.as_ref())?.is_none_or(|site| site.copies_min < 2) {
+            return Ok(());
+        }
+        let text = format!(
+            "a site of two nodes acknowledges nothing without node {old}, not its replacement either. Start it; or, if it is \
+             lost, `benteng node remove {old} --accept-one-voter`, then `benteng node add` without --replace"
+        );
+        Err(ApiError::new(StatusCode::CONFLICT, "second_needed", text))
     }
 
     /// A node that is only down still has its copies; once it is replaced nobody gets them.
@@ -38,6 +54,18 @@ impl NodeAdmin {
             "node {old} may hold the only good copy of {what}, which a replacement gives up for good (nodes that an \
              open token replaces do not count). Start it again and let repair end. Only if its disks are lost: \
              say it again with --accept-loss{names}"
+        );
+        Err(ApiError::new(StatusCode::CONFLICT, "last_copy", text))
+    }
+
+    /// The same when the token is used, which may be days later. A joiner is told no names.
+    pub(super) async fn check_copies_are_still_spare(&self, old: NodeId) -> Result<(), ApiError> {
+        if matches!(self.objects.only_at(old).await?, Loss { groups: 0, chunks: 0, .. }) {
+            return Ok(());
+        }
+        let text = format!(
+            "by now node {old} may hold the only good copy of some data; the token is not used up. \
+             `benteng node add --replace {old}` names the data, and with --accept-loss makes a token that gives them up"
         );
         Err(ApiError::new(StatusCode::CONFLICT, "last_copy", text))
     }

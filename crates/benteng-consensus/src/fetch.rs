@@ -14,6 +14,7 @@ use benteng_rpc::{Lane, Request, Rpc};
 use bytes::Bytes;
 use futures::future::join_all;
 
+use crate::headroom::Headroom;
 use crate::methods;
 use crate::snapshot::{AGAIN, PATIENCE, Sessions, is_cut_off};
 use crate::state::{Standing, State};
@@ -62,6 +63,8 @@ pub(crate) struct Fetcher<'a> {
     epoch: u64,
     /// This node's own state, if it may give rows too.
     pub(crate) own: Option<(&'a Sessions, &'a State)>,
+    /// What each page waits for. None for the successor of a damaged store: its room was looked at before.
+    pub(crate) headroom: Option<&'a mut Headroom>,
     /// The sessions that [`Fetcher::offers`] has opened last, and when their holders were told that they are still wanted.
     opened: Vec<(NodeId, u64)>,
     renewed: Mono,
@@ -71,7 +74,17 @@ pub(crate) struct Fetcher<'a> {
 
 impl<'a> Fetcher<'a> {
     pub(crate) fn new(rpc: &'a Rpc, clock: &'a dyn Clock, group: GroupId, epoch: u64) -> Fetcher<'a> {
-        Fetcher { rpc, clock, group, epoch, own: None, opened: Vec::new(), renewed: clock.now(), pages: 0 }
+        Fetcher {
+            rpc,
+            clock,
+            group,
+            epoch,
+            own: None,
+            headroom: None,
+            opened: Vec::new(),
+            renewed: clock.now(),
+            pages: 0,
+        }
     }
 
     /// What `nodes` have, all asked at once, if it reaches the log index `purged`. That of the most holders comes first,
@@ -124,10 +137,15 @@ impl<'a> Fetcher<'a> {
         let fresh = into.begin_install();
         let mut pulled = Pulled { covered: Some(offer.meta.clone()), after: None };
         let mut holders = offer.holders.clone();
+        let mut bytes = 0_usize;
         loop {
             self.renew().await;
             let page = self.next_page(&mut holders, pulled.after.as_ref()).await?;
             pulled.take(&page)?;
+            bytes += page.rows.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>();
+            if let Some(headroom) = &mut self.headroom {
+                headroom.wait(u64::try_from(bytes).unwrap_or(u64::MAX)).await;
+            }
             into.install_rows(fresh, page.rows).await.map_err(|e| e.to_string())?;
             self.pages += 1;
             benteng_host::probe("snapshot_page_installed");

@@ -19,6 +19,7 @@ use tokio::sync::mpsc;
 use crate::agreed::Agreed;
 use crate::clock::SiteClock;
 use crate::fetch::Fetcher;
+use crate::headroom::Headroom;
 use crate::install::{self, Offered};
 use crate::log::LogStore;
 use crate::machine::Machine;
@@ -46,6 +47,8 @@ pub struct GroupOptions {
     pub dir: PathBuf,
     /// The node's ordered store.
     pub kv: Arc<dyn Kv>,
+    /// A directory on that store's disk; usually the log's.
+    pub kv_dir: PathBuf,
     /// The site's root key.
     pub root: Arc<RootKey>,
     /// The node's disks; values and records are sealed for them.
@@ -85,6 +88,7 @@ impl GroupOptions {
         let me = rpc.me();
         GroupOptions {
             host,
+            kv_dir: dir.clone(),
             dir,
             kv,
             root,
@@ -255,13 +259,13 @@ impl Group {
             tasks: Mutex::default(),
             _registration: registration,
         });
-        let weak = Arc::downgrade(&inner);
+        let (weak, headroom) = (Arc::downgrade(&inner), Headroom::new(&options));
         let tasks = vec![
             host.tasks.spawn("raft proposer", Box::pin(propose::run(weak.clone(), proposed))),
             host.tasks.spawn("raft rounds", Box::pin(rounds::run(weak.clone(), submitted))),
             host.tasks.spawn("raft reader", Box::pin(read::run(weak.clone(), reading))),
             host.tasks.spawn("raft leadership", Box::pin(read::run_leader(weak.clone(), asking))),
-            host.tasks.spawn("raft snapshots", Box::pin(install::run(weak.clone(), offered))),
+            host.tasks.spawn("raft snapshots", Box::pin(install::run(weak.clone(), offered, headroom))),
             host.tasks.spawn("raft upkeep", Box::pin(upkeep::run(weak.clone()))),
             host.tasks.spawn("raft resignation", Box::pin(crate::resign::run(weak.clone()))),
             host.tasks.spawn("state mender", Box::pin(mend::run(weak.clone(), options))),
@@ -321,6 +325,13 @@ impl Group {
         let current = *self.inner.current.lock().unwrap_or_else(PoisonError::into_inner);
         let now = self.inner.host.clock.now();
         if current.is_some_and(|at| now.since(at) <= age) { self.local() } else { self.read().await }
+    }
+
+    /// Makes what is applied here durable: the next start knows it before there is a leader.
+    ///
+    /// Errors: `State`.
+    pub async fn flush(&self) -> Result<()> {
+        self.inner.state.flush().await.map_err(|e| Error::State(e.into()))
     }
 
     /// The local replica's state as it is now: possibly old, never wrong.

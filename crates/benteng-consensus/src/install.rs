@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::fetch::{Fetcher, Offer};
 use crate::group::Inner;
+use crate::headroom::Headroom;
 use crate::machine::SnapshotData;
 use crate::methods::code;
 use crate::types::{SnapshotMeta, Types, Vote};
@@ -42,7 +43,7 @@ pub(crate) async fn offered(inner: &Inner, from: NodeId, offer: WireInstall) -> 
 }
 
 /// Takes the offers. Another snapshot ends the transfer under way, unless it is of an earlier leader.
-pub(crate) async fn run(inner: Weak<Inner>, mut offers: mpsc::Receiver<Offered>) {
+pub(crate) async fn run(inner: Weak<Inner>, mut offers: mpsc::Receiver<Offered>, mut headroom: Headroom) {
     let term = |offer: &WireInstall| Vote::from(offer.vote).leader_id.term;
     let mut last: Option<(WireInstall, Installed)> = None;
     let mut next = offers.recv().await;
@@ -51,7 +52,7 @@ pub(crate) async fn run(inner: Weak<Inner>, mut offers: mpsc::Receiver<Offered>)
             installed
         } else {
             let Some(inner) = inner.upgrade() else { return };
-            let mut transfer = Box::pin(install(&inner, from, &offer));
+            let mut transfer = Box::pin(install(&inner, from, &offer, &mut headroom));
             loop {
                 tokio::select! {
                     biased;
@@ -74,16 +75,18 @@ pub(crate) async fn run(inner: Weak<Inner>, mut offers: mpsc::Receiver<Offered>)
     }
 }
 
-async fn install(inner: &Inner, from: NodeId, offer: &WireInstall) -> Installed {
+async fn install(inner: &Inner, from: NodeId, offer: &WireInstall, headroom: &mut Headroom) -> Installed {
     let meta =
         SnapshotMeta::try_from(offer.meta.clone()).map_err(|why| Refusal::new(code::MALFORMED, why))?;
     let held = Offer { meta: offer.meta.clone(), holders: vec![(from, offer.session)] };
     let mut fetcher = Fetcher::new(&inner.rpc, &*inner.host.clock, inner.group, inner.epoch);
+    fetcher.headroom = Some(&mut *headroom);
     tracing::info!(node = from.0, log_index = held.log_index(), "a snapshot is pulled");
     let fresh = fetcher.fetch(&held, &inner.state).await.map_err(|why| {
         tracing::warn!(why, pages = fetcher.pages, "a snapshot broke off; the leader offers another");
         Refusal::new(code::NO_SESSION, why)
     })?;
+    headroom.reset();
     // From here on a transfer that is ended leaves the snapshot to Raft.
     inner.state.keep_install(fresh);
     let snapshot = SnapshotOf::<Types, SnapshotData> { meta, snapshot: SnapshotData::Received(fresh) };

@@ -20,6 +20,7 @@ mod fetch; // snapshots, pulled from whoever can read them
 #[cfg(debug_assertions)]
 pub mod fuzz; // what parsers must bear; none in a release build
 mod group; // the handle that the floors above use
+mod headroom; // a snapshot waits for room on the disk (O6)
 mod held; // the log that is kept for members who are behind
 mod install; // snapshots that a leader offers, taken one at a time
 mod log; // the Raft log on the journal

@@ -12,6 +12,7 @@ use openraft::storage::{RaftLogReader, RaftLogStorage};
 use crate::check::{Checked, check, check_remembered};
 use crate::damage::Damage;
 use crate::group::GroupOptions;
+use crate::headroom::Headroom;
 use crate::log::{LogCipher, LogOpened, LogOptions, LogStore};
 use crate::state::State;
 use crate::types::LogId;
@@ -71,7 +72,9 @@ async fn open(options: &GroupOptions, damage: Damage) -> Result<State> {
 ///
 /// Errors: nobody else is known.
 async fn from_peers(options: &GroupOptions, state: &State, purged: u64, why: &str) -> Result<()> {
+    let mut headroom = Headroom::new(options);
     let (peers, mut fetcher) = (options.others(), options.fetcher());
+    fetcher.headroom = Some(&mut headroom);
     if peers.is_empty() {
         return Err(Error::Stopped(format!(
             "S5: {why}, and no other node of the site is known: a site of one node has only its backup"

@@ -119,6 +119,12 @@ bugs! {
     FrozenFloorRenewed = "O5",
     /// A new holder never copies what lies behind a hundred lost chunks.
     LossesEndTheFill = "O3",
+    /// A new holder waits for holders that were replaced.
+    ReplacedHoldersAwaited = "O3",
+    /// A snapshot is written without a look at the free room.
+    SnapshotFillsTheDisk = "O6",
+    /// A crash takes the state back to before a node's new address.
+    MoveUnflushed = "S8",
     /// A leader that is dead still counts as known.
     DeadLeaderMourned = "O6",
     /// A command of any size goes into the log.

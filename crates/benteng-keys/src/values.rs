@@ -3,8 +3,8 @@
 //! A value is: version u8 | number of its salt u32 | nonce 96 bits | ciphertext | tag, all
 //! big-endian; AAD = the full key, so a value opens under its own key only. Inside the
 //! ciphertext: flag u8 (0 raw, 1 LZ4 block behind the plain length u32) | body.
-//! No nonce comes from a log position: every process start and every snapshot installation
-//! draws a salt of its own, and the nonce counts within it (K1).
+//! No nonce comes from a log position: each opening of the state draws a salt of its own, and the
+//! nonce counts within it, in memory (K1). Rows of a snapshot are sealed like any others.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -12,6 +12,7 @@ use futures::StreamExt;
 
 use crate::core::Core;
 use crate::heal::{Healed, Suspicion, heal};
+use crate::layout::Layout;
 use crate::rows::{self, Cursor};
 use crate::seats::SEATS;
 use crate::{Error, Result, repair};
@@ -114,13 +115,17 @@ async fn lacking(core: &Core, groups: &BTreeMap<PlacementGroup, StateSeq>) -> Re
 #[derive(Clone, Copy, Default)]
 struct Sum {
     copied: u64,
-    /// Not those that holders who answer have lost: every round would end at them, and never copy what lies behind.
+    /// Not those that are lost: every round would end at them, and never copy what lies behind.
     put_off: u64,
 }
 
-fn is_any_holder_up(core: &Core, chunk: ChunkId) -> Result<bool> {
-    let row = query::placement(&*core.group.local()?, chunk.placement_group())?;
-    Ok(row.current.into_iter().any(|node| core.copies.up(node)))
+/// Whether all holders are down, and one of them may come back: none that was replaced does.
+fn awaits_a_holder(core: &Core, chunk: ChunkId) -> Result<bool> {
+    let view = core.group.local()?;
+    let members = Layout::of(&*view)?.nodes;
+    let mut holders = query::placement(&*view, chunk.placement_group())?.current;
+    holders.retain(|node| members.contains_key(node) || planted(Bug::ReplacedHoldersAwaited));
+    Ok(!holders.is_empty() && !holders.iter().any(|node| core.copies.up(*node)))
 }
 
 /// Returns the chunks that are not here in the end, in order.
@@ -142,7 +147,7 @@ async fn fill_batch(core: &Core, batch: Vec<ChunkId>, sum: &mut Sum) -> Vec<Chun
             }
             Ok(Healed::Good | Healed::Unwanted) => {}
             Ok(why @ (Healed::Stuck | Healed::Nowhere)) => {
-                let is_lost = matches!((why, is_any_holder_up(core, chunk)), (Healed::Nowhere, Ok(true)));
+                let is_lost = matches!((why, awaits_a_holder(core, chunk)), (Healed::Nowhere, Ok(false)));
                 sum.put_off += u64::from(!is_lost || planted(Bug::LossesEndTheFill));
                 stuck.push(chunk);
             }

@@ -36,6 +36,8 @@ pub(crate) struct PeerBook {
 #[derive(Default)]
 struct Book {
     known: BTreeMap<NodeId, String>,
+    /// What this node's own rows said last.
+    by_rows: BTreeMap<NodeId, String>,
     /// What a node that is ahead of this one says, until this one's rows have got there.
     vouched: Option<Members>,
 }
@@ -58,7 +60,7 @@ impl PeerBook {
         for (node, address) in bootstrap.iter().filter(|(node, _)| **node != rpc.me()) {
             rpc.set_peer(*node, address.clone());
         }
-        let book = Book { known: bootstrap, vouched: None };
+        let book = Book { by_rows: bootstrap.clone(), known: bootstrap, vouched: None };
         PeerBook { host: host.clone(), dir: dir.to_owned(), book: Mutex::new(book) }
     }
 
@@ -88,10 +90,16 @@ impl PeerBook {
         book.vouched = Some(members);
     }
 
+    /// Whether `rows` give a node another address than those before; tells so once.
+    pub(crate) fn notices_move(&self, rows: &Members) -> bool {
+        let before = std::mem::replace(&mut self.book().by_rows, rows.rpc.clone());
+        before.iter().any(|(node, old)| rows.rpc.get(node).is_some_and(|new| new != old))
+    }
+
     /// Follows the rows: the addresses of all members, and nobody else.
     pub(crate) async fn follow(&self, rpc: &Rpc, Members { as_of, rpc: mut rows }: Members) {
         {
-            let Book { known, vouched } = &mut *self.book();
+            let Book { known, vouched, .. } = &mut *self.book();
             match vouched.take() {
                 Some(ahead) if ahead.as_of > as_of => {
                     rows.extend(ahead.rpc.clone());

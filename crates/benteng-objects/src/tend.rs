@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_meta::ids::*;
 use benteng_meta::{Command, Doors, NodeState, query};
 use benteng_rpc::Rpc;
@@ -44,7 +45,15 @@ pub(crate) async fn round(core: &Core, rpc: &Rpc, book: &PeerBook, own: &Own) ->
         tracing::error!(node = core.me.0, "this node was removed from the site; stop it and wipe its disks");
         return Ok(false);
     }
-    book.follow(rpc, Members::of(as_of, rows)).await;
+    let addresses = Members::of(as_of, rows);
+    // After a crash the log is applied again only under a leader, and none may be elected at the old addresses.
+    if book.notices_move(&addresses)
+        && !planted(Bug::MoveUnflushed)
+        && let Err(e) = core.group.flush().await
+    {
+        tracing::warn!(error = %e, "a node's new address is not durable here before the next flush");
+    }
+    book.follow(rpc, addresses).await;
     if me.doors.rpc != own.doors.rpc && !core.group.is_leader() {
         core.group.announce(own.update(core.me), &members(core, book)).await?;
     } else if me.doors != own.doors || me.store != own.store {

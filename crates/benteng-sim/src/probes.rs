@@ -82,6 +82,7 @@ pub const SCRIPTED_PROBES: &[&str] = &[
     "rpc_deaf_peer",
     "slow_leader_resigns",
     "snapshot_switch_completed_at_boot",
+    "snapshot_waits_for_room",
     "store_refused_superseded",
     "store_refused_voided",
     "straggler_passed_over",

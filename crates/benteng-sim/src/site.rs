@@ -75,6 +75,8 @@ pub(crate) struct Shared {
     running: Mutex<BTreeMap<u64, Arc<Node>>>,
     /// Recovery epochs of nodes that have another than 0.
     epochs: Mutex<BTreeMap<u64, u64>>,
+    /// Ports of nodes that have moved.
+    ports: Mutex<BTreeMap<u64, u16>>,
 }
 
 impl Shared {
@@ -108,6 +110,7 @@ impl Site {
             replaces: Mutex::default(),
             running: Mutex::default(),
             epochs: Mutex::default(),
+            ports: Mutex::default(),
         });
         let mut machines = BTreeMap::new();
         for node in 1..=MACHINES {
@@ -160,6 +163,11 @@ impl Site {
     /// From its next start on `node` has this recovery epoch (S7).
     pub(crate) fn set_epoch(&self, node: u64, epoch: u64) {
         self.shared.epochs.lock().unwrap_or_else(PoisonError::into_inner).insert(node, epoch);
+    }
+
+    /// From its next start on `node` has another address.
+    pub(crate) fn set_port(&self, node: u64, port: u16) {
+        self.shared.ports.lock().unwrap_or_else(PoisonError::into_inner).insert(node, port);
     }
 
     /// The process of `node` dies; its machine stays up.
@@ -251,10 +259,11 @@ async fn boot(
     let peers = (1..MACHINES).filter(|n| *n != node).map(|n| (NodeId(n), address(n))).collect();
     let secure = Arc::new(PlainHello::new(NodeId(node)));
     let dir = PathBuf::from("/data");
-    let listen = format!("0.0.0.0:{RPC}");
+    let port = shared.ports.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied().unwrap_or(RPC);
+    let listen = format!("0.0.0.0:{port}");
     let mut options =
         NodeOptions::new(host.clone(), dir, kv, shared.root.clone(), NodeId(node), secure, listen);
-    options.doors = Doors { rpc: address(node), ..Doors::default() };
+    options.doors = Doors { rpc: format!("{}:{port}", name(node)), ..Doors::default() };
     options.peers = peers;
     // Small, so that rolls, recycling, snapshots and cleaning happen within a run.
     let (segment_bytes, log_keep) = (shared.plan.log_segment, shared.plan.log_keep);

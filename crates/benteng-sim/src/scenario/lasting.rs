@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use benteng_host::planted::Bug;
+use benteng_meta::ids::ChunkId;
 
 use super::Scenario;
 use super::rot::{chunk_of, take_copy};
@@ -35,6 +36,9 @@ pub(super) const ALL: &[Scenario] = &[
         lost_chunks_hold_no_others_back,
     )
     .with(alone),
+    Scenario::new("o3_all_holders_are_replaced", &[Bug::ReplacedHoldersAwaited], all_holders_are_replaced)
+        .with(alone),
+    Scenario::new("s8_a_move_outlasts_a_crash", &[Bug::MoveUnflushed], a_move_outlasts_a_crash).with(coarse),
     Scenario::new("s1_who_is_alone_is_not_ready", &[Bug::DeadLeaderMourned], who_is_alone_is_not_ready)
         .with(coarse),
 ];
@@ -129,20 +133,74 @@ fn a_disk_that_hangs_holds_no_floor(stage: &mut Stage) -> Played {
     stage.until("O5: a deleted chunk is removed", 160, |_| matches!(store.stat(chunk), Ok(None)))
 }
 
-/// After a loss a node is added, so that the rest has two copies.
-fn lost_chunks_hold_no_others_back(stage: &mut Stage) -> Played {
+/// The only node loses more chunks than a fill puts off. Returns the sound ones, which lie behind them.
+fn lose_most(stage: &mut Stage) -> Result<Vec<ChunkId>, String> {
     stage.put_many(1, 0..150, 9000)?;
     let chunks = (0..150).map(|n| Ok(chunk_of(stage, &format!("banyak-{n}"))?.0));
     let mut chunks = chunks.collect::<Result<Vec<_>, String>>()?;
     chunks.sort_unstable();
     let (lost, sound) = chunks.split_at(140);
     lost.iter().try_for_each(|chunk| take_copy(stage, 1, *chunk))?;
+    Ok(sound.to_vec())
+}
+
+fn add_node(stage: &mut Stage) -> Result<u64, String> {
     let fresh = stage.site.join().ok_or("no machine stands by")?;
-    stage.boot(fresh)?;
-    stage.until("O3: what is sound has a second copy", 40, |stage| {
+    stage.boot(fresh).map(|()| fresh)
+}
+
+fn gets(stage: &mut Stage, fresh: u64, sound: &[ChunkId]) -> Played {
+    stage.until("O3: what is sound has another copy", 40, |stage| {
         let node = stage.site.node(fresh);
         node.is_some_and(|node| sound.iter().all(|chunk| matches!(node.store().stat(*chunk), Ok(Some(_)))))
     })
+}
+
+/// After a loss a node is added, so that the rest has two copies.
+fn lost_chunks_hold_no_others_back(stage: &mut Stage) -> Played {
+    let sound = lose_most(stage)?;
+    let fresh = add_node(stage)?;
+    gets(stage, fresh, &sound)
+}
+
+/// Groups with a lost chunk never switch, so the founder stays their only holder. Then it burns down.
+fn all_holders_are_replaced(stage: &mut Stage) -> Played {
+    let sound = lose_most(stage)?;
+    let second = add_node(stage)?;
+    gets(stage, second, &sound)?;
+    add_node(stage)?;
+    stage.until("three vote", 60, |stage| {
+        let mut all = stage.site.running().into_iter().map(|node| node.group().status());
+        stage.site.formed() && all.all(|status| status.voters.len() == 3 && !status.joint)
+    })?;
+    let fresh = stage.replace(1)?;
+    stage.until("the fresh node serves", 90, |stage| stage.site.node(fresh).is_some())?;
+    gets(stage, fresh, &sound)
+}
+
+/// Of the two that come back, the one that has moved has the shorter log: the other must ask it for its vote.
+fn a_move_outlasts_a_crash(stage: &mut Stage) -> Played {
+    let (leader, moved, other) = stage.followers()?;
+    let group = stage.node(leader)?.group().clone();
+    stage.run(async move { group.flush().await.map_err(|e| e.to_string()) })??;
+    stage.site.set_port(moved, 7414);
+    stage.restart(moved)?;
+    stage.ms(1000)?;
+    stage.until("it serves at its new address", 60, |stage| {
+        stage.site.node(moved).is_some_and(|node| node.ready().is_ok())
+    })?;
+    stage.kill(moved);
+    stage.put(leader, "kunci", 700, 500)?;
+    stage.kill(other);
+    let kv = stage.machine(leader)?.kv.clone();
+    kv.crash_to(kv.position().1);
+    stage.restart(leader)?;
+    stage.boot(moved)?;
+    stage.ms(1000)?;
+    stage.until("S8: two of three find each other", 60, |stage| {
+        stage.site.node(leader).is_some_and(|node| node.ready().is_ok())
+    })?;
+    stage.reads(leader, "kunci", 700)
 }
 
 /// Neither leader nor follower: a balancer would send them clients, and `BentengNoLeader` would not fire.

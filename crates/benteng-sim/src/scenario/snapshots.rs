@@ -27,6 +27,8 @@ pub(super) const ALL: &[Scenario] = &[
     )
     .with(short_log),
     Scenario::new("s5_installed_then_crash", &[Bug::SwitchUnflushed], installed_then_crash).with(short_log),
+    Scenario::new("o6_a_snapshot_waits_for_room", &[Bug::SnapshotFillsTheDisk], a_snapshot_waits_for_room)
+        .with(short_log),
 ];
 
 fn short_log() -> Plan {
@@ -134,6 +136,26 @@ fn a_snapshot_is_cut_off_in_the_middle(stage: &mut Stage) -> Played {
     stage.ms(500)?;
     stage.boot(one)?;
     stage.sim.set_max_message_latency(Duration::from_millis(4));
+    stage.converges()
+}
+
+/// The receiver's disk fills after the first of five pages. The simulated store takes no room there, so pages are counted.
+fn a_snapshot_waits_for_room(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    stage.kill(one);
+    stage.put_many(leader, 0..300, 8000)?;
+    stage.ms(5000)?;
+    let pages = stage.count("snapshot_page_installed");
+    stage.boot(one)?;
+    stage.reaches("snapshot_page_installed", pages, 60)?;
+    stage.machine(one)?.disk.set_capacity(Some(0));
+    stage.ms(5000)?;
+    if stage.count("snapshot_page_installed") > pages + 1 {
+        broken!("O6: a snapshot is written to a full disk");
+    }
+    stage.reaches("snapshot_waits_for_room", 0, 1)?;
+    stage.put(leader, "kunci", 700, 500)?;
+    stage.machine(one)?.disk.set_capacity(None);
     stage.converges()
 }
 
