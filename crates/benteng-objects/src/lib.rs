@@ -48,6 +48,7 @@ mod loops; // the loops of a node
 mod lost; // objects without a copy, by name
 mod node; // one node, put together
 mod objects; // the handle that doors use
+mod once; // files of tables are never replaced
 mod opening; // chunk store and group, on one ordered store
 mod pace; // how slowly a client may send
 mod peers; // addresses of the other nodes

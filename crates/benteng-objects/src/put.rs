@@ -13,6 +13,7 @@ use crate::commit::{PartFacts, commit_chunks};
 use crate::core::Core;
 use crate::get::{Purpose, open};
 use crate::keyring::Keys;
+use crate::once::{self, Offered};
 use crate::read::Consumer;
 use crate::write::{Incoming, Place, Stored, StoredBytes, store_body};
 use crate::{
@@ -31,11 +32,16 @@ pub(crate) async fn put(
     let PutOptions { described, condition, content_md5, checksum, length } = options;
     let default_kind = ChecksumKind::Crc64Nvme;
     let incoming = Incoming { body, length, content_md5, checksum, default_kind };
-    store(core, to, key, described, condition, incoming, as_object).await
+    store(core, to, key, described, condition, incoming, None).await
 }
 
-fn as_object(put: PutObject) -> Command {
-    Command::PutObject(Box::new(put))
+fn command(put: PutObject, hot: Option<&HotTable>) -> Command {
+    match hot.cloned() {
+        None => Command::PutObject(Box::new(put)),
+        Some(HotTable { relation, location, requests }) => {
+            Command::PutHot(Box::new(PutHot { relation, location, requests, put }))
+        }
+    }
 }
 
 /// Stores rows of a table that stand in no file yet.
@@ -47,13 +53,9 @@ pub(crate) async fn put_hot(core: &Arc<Core>, to: &Bucket, table: &HotTable, row
         checksum: SentChecksum::None,
         default_kind: ChecksumKind::Crc64Nvme,
     };
-    let as_hot = |put| {
-        let HotTable { relation, location, requests } = table.clone();
-        Command::PutHot(Box::new(PutHot { relation, location, requests, put }))
-    };
     // Its number becomes its name.
-    store(core, to, &table.location.prefix, Described::default(), Condition::default(), incoming, as_hot)
-        .await
+    let key = &table.location.prefix;
+    store(core, to, key, Described::default(), Condition::default(), incoming, Some(table)).await
 }
 
 async fn store(
@@ -63,7 +65,7 @@ async fn store(
     described: Described,
     condition: Condition,
     incoming: Incoming,
-    command: impl Fn(PutObject) -> Command,
+    hot: Option<&HotTable>,
 ) -> Result<PutDone> {
     // Refused before the body is read; apply decides again.
     if !(1..=1024).contains(&key.len()) {
@@ -77,12 +79,17 @@ async fn store(
     let Stored { size, md5, checksum, bytes } = store_body(core, &place, incoming).await?;
 
     let etag = ETag { md5, parts: None };
+    // Only now: a client can hold its body back until the table is there.
+    let create_only = match hot {
+        None => once::create_only(&*core.group.local()?, to.id, key, &condition)?,
+        Some(_) => None,
+    };
     let make = |body| {
-        command(PutObject {
+        let put = PutObject {
             bucket: to.id,
             key: key.to_owned(),
             blob,
-            condition: condition.clone(),
+            condition: create_only.as_ref().unwrap_or(&condition).clone(),
             dek: wrapped.clone(),
             kek,
             etag,
@@ -90,19 +97,28 @@ async fn store(
             checksum: Some(checksum.clone()),
             described: described.clone(),
             body,
-        })
+        };
+        command(put, hot)
     };
-    let modified = match bytes {
-        StoredBytes::Inline(sealed) => match core.group.propose(make(NewBody::Inline(sealed)), None).await? {
-            Answer::Committed(at) => at,
-            other => return Err(Error::Unknown { why: format!("the commit answered {other:?}") }),
+    let committed = match bytes {
+        StoredBytes::Inline(sealed) => match core.group.propose(make(NewBody::Inline(sealed)), None).await {
+            Ok(Answer::Committed(at)) => Ok(at),
+            Ok(other) => Err(Error::Unknown { why: format!("the commit answered {other:?}") }),
+            Err(e) => Err(Error::from(e)),
         },
         StoredBytes::Chunks(stored) => {
             let part = PartNumber(1);
             let facts = PartFacts { blob, part, size, md5, checksum: Some(checksum.clone()) };
-            commit_chunks(core, &facts, stored, |part| make(NewBody::Chunks(part))).await?
+            commit_chunks(core, &facts, stored, |part| make(NewBody::Chunks(part))).await
         }
     };
+    if create_only.is_some() && matches!(committed, Err(Error::Rejected(Rejection::PreconditionFailed))) {
+        // The refusal has buried the chunks (C2).
+        let view = core.group.read().await?;
+        let offered = Offered { sizes: &[size], etag, checksum: Some(&checksum) };
+        return once::answer(&*view, to.id, key, &condition, &offered);
+    }
+    let modified = committed?;
     metrics::counter!("benteng_objects_puts_total").increment(1);
     metrics::counter!("benteng_objects_put_bytes_total").increment(size);
     Ok(PutDone { etag, checksum: Some(checksum), modified })
@@ -147,5 +163,5 @@ pub(crate) async fn copy(
     let described = described.unwrap_or(got.described);
     let (content_md5, length) = (None, Some(length));
     let incoming = Incoming { body, length, content_md5, checksum: SentChecksum::None, default_kind };
-    store(core, to, key, described, condition, incoming, as_object).await.map_err(source_failed)
+    store(core, to, key, described, condition, incoming, None).await.map_err(source_failed)
 }

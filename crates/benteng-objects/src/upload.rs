@@ -16,6 +16,7 @@ use crate::commit::{PartFacts, commit_chunks};
 use crate::core::Core;
 use crate::digest::{compare, composite, full_object, kind_name, md5_of_md5s};
 use crate::keyring::Keys;
+use crate::once::{self, Offered};
 use crate::put::{open_source, source_failed};
 use crate::write::{Incoming, Place, Stored, StoredBytes, store_body};
 use crate::{
@@ -207,7 +208,7 @@ pub(crate) async fn complete(
         Err(e) => return Err(e),
     };
     let (upload, asked) = (name.upload, row.checksum);
-    let Checked { parts, checksum } = if parts.len() <= FEW_PARTS {
+    let Checked { parts, sizes, checksum } = if parts.len() <= FEW_PARTS {
         let checked = check_parts(&*view, upload, asked, &parts)?;
         drop(view);
         checked
@@ -220,24 +221,50 @@ pub(crate) async fn complete(
         let computed = checksum.as_ref().filter(|computed| computed.kind == sent.kind);
         compare(kind_name(sent.kind), &sent.value, computed.map_or(&[][..], |computed| &computed.value))?;
     }
+    let create_only = once::create_only(&*core.group.local()?, name.bucket.id, name.key, &condition)?;
+    let fenced = create_only.is_some();
     let command = CompleteUpload {
         bucket: name.bucket.id,
         key: name.key.to_owned(),
         upload: name.upload,
         parts,
         etag,
-        checksum,
-        condition,
+        checksum: checksum.clone(),
+        condition: create_only.unwrap_or_else(|| condition.clone()),
     };
-    match core.group.propose(Command::CompleteUpload(Box::new(command)), None).await? {
-        Answer::Completed { etag, checksum, at } => Ok(PutDone { etag, checksum, modified: at }),
-        other => Err(Error::Unknown { why: format!("the completion answered {other:?}") }),
+    match core.group.propose(Command::CompleteUpload(Box::new(command)), None).await.map_err(Error::from) {
+        Ok(Answer::Completed { etag, checksum, at }) => Ok(PutDone { etag, checksum, modified: at }),
+        Ok(other) => Err(Error::Unknown { why: format!("the completion answered {other:?}") }),
+        Err(Error::Rejected(Rejection::PreconditionFailed)) if fenced => {
+            let offered = Offered { sizes: &sizes, etag, checksum: checksum.as_ref() };
+            written_before(core, name, &condition, &offered).await
+        }
+        // The same request, through another gateway, may have ended the upload.
+        Err(Error::Rejected(Rejection::NoSuchUpload)) if fenced => {
+            completed(&*core.group.read().await?, name, etag)
+        }
+        Err(e) => Err(e),
+    }
+}
+
+/// Ends an upload whose bytes stand as a file of a table already (L4). One that is refused stays its client's to abort.
+async fn written_before(
+    core: &Core,
+    name: UploadName<'_>,
+    asked: &Condition,
+    offered: &Offered<'_>,
+) -> Result<PutDone> {
+    let done = once::answer(&*core.group.read().await?, name.bucket.id, name.key, asked, offered)?;
+    match abort(core, name).await {
+        Ok(()) | Err(Error::Rejected(Rejection::NoSuchUpload)) => Ok(done),
+        Err(e) => Err(e),
     }
 }
 
 /// The attempts that a client's list means, and the checksum of their whole.
 struct Checked {
     parts: Vec<(PartNumber, Attempt)>,
+    sizes: Vec<u64>,
     checksum: Option<Checksum>,
 }
 
@@ -261,7 +288,8 @@ fn check_parts(
         rows.push((part.number, row));
     }
     let checksum = whole_checksum(asked, &rows.iter().map(|(_, row)| row).collect::<Vec<_>>())?;
-    Ok(Checked { parts: rows.iter().map(|(number, row)| (*number, row.attempt)).collect(), checksum })
+    let sizes = rows.iter().map(|(_, row)| row.size).collect();
+    Ok(Checked { parts: rows.iter().map(|(number, row)| (*number, row.attempt)).collect(), sizes, checksum })
 }
 
 /// The answer to a completion that is repeated (L4).
@@ -269,8 +297,10 @@ fn completed(view: &dyn KvView, name: UploadName<'_>, etag: ETag) -> Result<PutD
     let done: Option<CompletedRow> = query::get(view, &key::completed(name.upload))?;
     let same =
         |done: &CompletedRow| done.bucket == name.bucket.id && done.key == name.key && done.etag == etag;
-    let done = done.filter(same).ok_or(Rejection::NoSuchUpload)?;
-    Ok(PutDone { etag: done.etag, checksum: done.checksum, modified: done.at })
+    match done.filter(same) {
+        Some(done) => Ok(PutDone { etag: done.etag, checksum: done.checksum, modified: done.at }),
+        None => Ok(once::completed(view, name.bucket.id, name.key, etag)?.ok_or(Rejection::NoSuchUpload)?),
+    }
 }
 
 /// Gives an upload up.
