@@ -1,5 +1,7 @@
 //! Logs on standard error, and what a panic does.
 
+mod strangers;
+
 use std::io::{self, IsTerminal, Write};
 
 use anyhow::{Context, Result};
@@ -28,10 +30,11 @@ pub(crate) fn init(filter: &str, format: LogFormat, name: Option<String>) -> Res
     let writer = Named { mark: name.map(|name| mark(&name, json)) };
     let base = fmt().with_env_filter(filter).with_ansi(terminal && !json).with_writer(writer);
     let discreet = filter_fn(|event| is_discreet(*event.level(), event.target()));
+    let strangers = strangers::Limit::start().context("the log gets no thread; raise the limit of tasks")?;
     let installed = if json {
-        base.json().flatten_event(true).finish().with(discreet).try_init()
+        base.json().flatten_event(true).finish().with(discreet).with(strangers).try_init()
     } else {
-        base.finish().with(discreet).try_init()
+        base.finish().with(discreet).with(strangers).try_init()
     };
     installed.map_err(|e| anyhow::anyhow!("the log cannot be installed: {e}"))?;
     install_panic_hook();

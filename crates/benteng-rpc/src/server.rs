@@ -100,7 +100,7 @@ async fn serve_stream(core: Arc<Core>, stream: Box<dyn Stream>, from: String) {
         Err(_) => format!("no handshake within {:?}", core.limits.dial),
     };
     core.counters.handshake_failures.increment(1);
-    tracing::warn!(from, why = failed, "refused a node connection");
+    tracing::warn!(from, why = failed, stranger = true, "refused a node connection");
 }
 
 async fn greet(core: &Core, stream: Box<dyn Stream>, from: &str) -> Result<(Box<dyn Stream>, NodeId, Lane)> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use benteng_host::{Busy, Clock};
+use benteng_identity::ANONYMOUS;
 use benteng_objects::{BodyOut, Error};
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
@@ -149,7 +150,7 @@ impl Drop for Record {
         let (status, length, bytes_out) = (self.status, self.length, self.bytes_out);
         // HEAD and clients that hung up: fewer bytes went out than the answer has.
         macro_rules! line {
-            ($level:ident) => {
+            ($level:ident $(, $mark:ident)?) => {
                 tracing::$level!(
                     request = %self.note.id,
                     principal = learned.principal.as_deref().unwrap_or("-"),
@@ -161,6 +162,7 @@ impl Drop for Record {
                     bytes_out,
                     length,
                     elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
+                    $($mark = true,)?
                     "S3 request"
                 )
             };
@@ -168,6 +170,9 @@ impl Drop for Record {
         if status < 400 && is_read(operation) {
             // A line of a good read costs a tenth of the read: whoever wants them says benteng_s3=debug.
             line!(debug);
+        } else if status >= 400 && learned.principal.as_deref().is_none_or(|name| name == ANONYMOUS) {
+            // Anybody can cause these: the node's log limits lines with this field.
+            line!(info, stranger);
         } else {
             line!(info);
         }

@@ -227,6 +227,6 @@ async fn serve(door: Arc<Door>, socket: Socket, peer: String, stopping: watch::R
         }
         // A cancel request, a refused login, or a client that went: told and logged there.
         Ok(None) => {}
-        Err(_) => tracing::info!(peer, "sql login took too long"),
+        Err(_) => tracing::info!(peer, stranger = true, "sql login took too long"),
     }
 }

@@ -87,7 +87,7 @@ pub(crate) async fn begin(
 async fn tell(wire: Option<Wire>, why: NoSession) {
     let (Some(mut wire), NoSession::Told(error)) = (wire, why) else { return };
     metrics::counter!("benteng_sql_logins_refused_total", "sqlstate" => error.code).increment(1);
-    tracing::info!(sqlstate = error.code, "sql login refused");
+    tracing::info!(sqlstate = error.code, stranger = true, "sql login refused");
     if wire.put(&error.response()).is_ok() {
         wire.close().await;
     }
@@ -116,7 +116,7 @@ async fn first(door: &Arc<Door>, socket: Socket) -> Result<Begun, (Option<Wire>,
                         plain = false;
                     }
                     Err(e) => {
-                        tracing::info!(error = %e, "sql client failed at TLS");
+                        tracing::info!(error = %e, stranger = true, "sql client failed at TLS");
                         return Err((None, NoSession::Gone));
                     }
                 }

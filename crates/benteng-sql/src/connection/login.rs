@@ -58,7 +58,7 @@ impl Connection {
 
 /// The site could not be asked who a client is.
 pub(crate) fn unchecked(e: &benteng_identity::Error) -> SqlError {
-    tracing::warn!(error = %e, "sql login could not be checked");
+    tracing::warn!(error = %e, stranger = true, "sql login could not be checked");
     let code = if e.is_retryable() { "57P03" } else { "XX000" };
     SqlError::new(code, format!("the login could not be checked: {e}"))
 }

@@ -96,8 +96,8 @@ async fn serve(socket: Box<dyn Stream>, seat: Arc<Seat>, shared: Shared) {
     };
     match shaken {
         Ok(Ok(socket)) => talk(socket, seat, shared).await,
-        Ok(Err(error)) => tracing::info!(%error, "flight sql client failed at TLS"),
-        Err(_) => tracing::info!("flight sql client was too slow at TLS"),
+        Ok(Err(error)) => tracing::info!(%error, stranger = true, "flight sql client failed at TLS"),
+        Err(_) => tracing::info!(stranger = true, "flight sql client was too slow at TLS"),
     }
 }
 

@@ -226,7 +226,7 @@ impl Logins {
 
     async fn ask(&self, credential: Credential) -> Result<Option<(Principal, Bytes)>, SqlError> {
         self.callers.caller(credential).await.map_err(|e| {
-            tracing::warn!(error = %e, "flight sql login could not be checked");
+            tracing::warn!(error = %e, stranger = true, "flight sql login could not be checked");
             let code = if e.is_retryable() { "57P03" } else { "XX000" };
             SqlError::new(code, format!("the login could not be checked: {e}"))
         })
@@ -251,7 +251,7 @@ impl Logins {
 
 fn refused(e: SqlError) -> SqlError {
     metrics::counter!("benteng_sql_logins_refused_total", "sqlstate" => e.code).increment(1);
-    tracing::info!(sqlstate = e.code, "flight sql login refused");
+    tracing::info!(sqlstate = e.code, stranger = true, "flight sql login refused");
     e
 }
 
