@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use benteng_ingest::now;
 use tokio::net::UdpSocket;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Allowed;
@@ -92,7 +92,8 @@ async fn take_in<R: Reader>(
         }
         // Nothing is received that would not be read.
         if left == 0 || reader.len() >= ROWS {
-            return;
+            // A socket that is never empty would keep the thread for 128 turns.
+            return yield_now().await;
         }
         got = socket.try_recv_from(buffer);
     }
@@ -100,10 +101,24 @@ async fn take_in<R: Reader>(
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
     use tokio::time::timeout;
 
     use super::*;
     use crate::readers::Logs;
+
+    #[tokio::test]
+    async fn a_full_turn_gives_the_thread_to_others() {
+        let socket = bind("127.0.0.1:0").await.expect("a port");
+        let from = socket.local_addr().expect("an address");
+        let allowed = Allowed(["127.0.0.0/8".parse().expect("a network")].into());
+        let (mut logs, mut buffer) = (Logs::new(0), *b"a");
+        (0..ROWS).for_each(|_| logs.read(from, b"a", now()));
+        let turn = pin!(take_in(&socket, Ok((1, from)), &mut buffer, &mut logs, &allowed));
+        assert!(turn.poll(&mut Context::from_waker(Waker::noop())).is_pending());
+    }
 
     #[tokio::test]
     async fn a_burst_is_read_whole() {

@@ -16,6 +16,9 @@ use crate::decoded::Decoded;
 use crate::text;
 use crate::xml::{self, Element};
 
+/// Circles of one message at most: each becomes a polygon of sixty times its length.
+const CIRCLES_MAX: usize = 10_000;
+
 /// Decodes alerts and feeds of them. One alert is one event, whatever number of languages and areas it has.
 ///
 /// `id`, `source`: `identifier` and `sender`, which name an alert together. `severity`: the highest of all
@@ -34,9 +37,9 @@ pub fn decode(body: &[u8]) -> Decoded {
     let mut out = Decoded::default();
     let Some(text) = text::read(body, &mut out) else { return out };
     let (top, fault) = xml::read(&text);
-    let mut walk = Walk { at: 0, cut: 0, out };
+    let mut walk = Walk { at: 0, cut: 0, circles: 0, out };
     walk.within(&top);
-    let Walk { at, cut, mut out } = walk;
+    let Walk { at, cut, mut out, .. } = walk;
     if let Some(fault) = fault {
         out.refuse(cut, format_args!("the XML breaks off here: {fault}; what was complete before is taken"));
     } else if at == 0 && !["feed", "rss"].iter().any(|name| top.child(name).is_some()) {
@@ -57,6 +60,7 @@ struct Walk {
     at: u64,
     /// The one that the document breaks off in; 0 if in none.
     cut: u64,
+    circles: usize,
     out: Decoded,
 }
 
@@ -73,9 +77,14 @@ impl Walk {
 
     fn alert(&mut self, alert: &Element) {
         self.at += 1;
+        let areas = alert.all("info").flat_map(|info| info.all("area"));
+        let circles = self.circles + areas.flat_map(|area| area.all("circle")).count();
         if alert.cut {
             self.cut = self.at;
+        } else if circles > CIRCLES_MAX {
+            self.out.refuse(self.at, format_args!("a message has {CIRCLES_MAX} circles at most; send fewer"));
         } else {
+            self.circles = circles;
             let event = alert::event(alert, self.at, &mut self.out);
             self.out.take(self.at, event);
         }

@@ -93,6 +93,15 @@ impl Event {
     }
 }
 
+/// Refuses a long source: a topic or the name of a camera is said once and stands in every event.
+pub(crate) fn check_source(source: &str) -> Result<(), String> {
+    const SOURCE_MAX: usize = 512;
+    if source.len() > SOURCE_MAX {
+        return Err(format!("the source has more than {SOURCE_MAX} octets; give it a shorter name or topic"));
+    }
+    Ok(())
+}
+
 /// An id for messages that have none: equal source, time and content give equal ids.
 pub(crate) fn derived(source: &str, time: Micros, content: &str) -> String {
     let whole = format!("{source}\n{}\n{content}", time.0);

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::decoded::Decoded;
-use crate::event::{Event, Severity, area, derived};
+use crate::event::{Event, Severity, area, check_source, derived};
 use crate::geometry::point;
 use crate::json::{number, plain, read};
 use crate::time::{Form, Zone};
@@ -201,6 +201,7 @@ impl Mapping {
             .source
             .get(&item, Some)
             .ok_or("there is no source where `source` of the mapping points to")?;
+        check_source(&source)?;
         let kind = self.kind.get(&item, Some).map_or("alert".to_owned(), |kind| kind.to_lowercase());
         let severity = self.severity.as_ref().and_then(|rule| rule.get(&item, |word| Severity::parse(&word)));
         let mut event = Event {

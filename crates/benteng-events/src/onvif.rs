@@ -3,7 +3,7 @@
 use benteng_telemetry::{Micros, shown};
 
 use crate::decoded::Decoded;
-use crate::event::{Event, derived};
+use crate::event::{Event, check_source, derived};
 use crate::time::{Zone, iso};
 use crate::xml::{self, Element};
 use crate::{kind, text};
@@ -74,6 +74,7 @@ struct Camera<'a> {
 }
 
 fn event(notification: &Element, camera: &Camera<'_>, at: u64, out: &mut Decoded) -> Result<Event, String> {
+    check_source(camera.name)?;
     let topic = notification.get("Topic").ok_or("the notification has no `Topic`")?;
     // `wsnt:Message` holds `tt:Message`.
     let message = notification.child("Message").and_then(|message| message.child("Message"));

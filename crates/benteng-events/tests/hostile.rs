@@ -110,3 +110,21 @@ fn geometries_within_each_other_end() {
         "{{\"type\":\"Feature\",\"properties\":{{\"changed\":\"2022-05-23\"}},\"geometry\":{open}{points}{close}}}"
     ));
 }
+
+#[test]
+fn circles_do_not_become_polygons_without_end() {
+    let head = "<alert><identifier>1</identifier><sender>a</sender><sent>2022-05-23T12:32:02Z</sent><status>Actual</status>\
+                <msgType>Alert</msgType><scope>Public</scope>";
+    let circles: Vec<String> = (0..11_000).map(|n| format!("<circle>1,2 3.{n}</circle>")).collect();
+    decode(&format!("{head}<info><area>{}</area></info></alert>", circles.concat()));
+}
+
+#[test]
+fn a_long_source_is_not_copied_into_every_event() {
+    let name = "x".repeat(60_000);
+    let mapping: Mapping = toml::from_str(&format!("source = '{name}'\nkind = 'x'")).expect("a mapping");
+    assert_eq!(webhook::decode(b"[{},{}]", &mapping, ARRIVED).dropped(), 2);
+    let noticed = b"<NotificationMessage><Topic>a</Topic><Message><Message UtcTime='1970-01-01T00:00:00Z'/>\
+                    </Message></NotificationMessage>";
+    assert_eq!(onvif::decode(noticed, &name, ARRIVED).dropped(), 1);
+}

@@ -2,6 +2,8 @@
 
 use std::collections::HashMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::field::{Field, Finds, Places, Scalar};
 use crate::names::slug;
 use crate::outline;
@@ -10,7 +12,7 @@ use crate::roles;
 use crate::tidy::Role;
 
 /// Areas of Indonesia by their codes: of Kemendagri, with points (`74.72` is Kota Baubau), and of BPS, digits alone.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Areas {
     names: HashMap<AreaCode, String>,
     /// Codes by level and bare name.
@@ -20,7 +22,7 @@ pub struct Areas {
 }
 
 /// A code of Kemendagri without its points: two digits for a province, four, six and ten for what lies within.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct AreaCode(u64);
 
 /// The areas that a code may mean, at most two; none: there is no such area.

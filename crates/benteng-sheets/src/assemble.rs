@@ -49,7 +49,7 @@ struct Typed {
 pub(crate) fn table(
     block: &mut Block,
     context: &Context<'_>,
-    budget: &Budget,
+    budget: &mut Budget,
     taken: &mut Taken,
 ) -> Result<Result<(Tidy, TableReport), Template>, Trouble> {
     let counter = heads::row_numbers(block);
@@ -57,7 +57,7 @@ pub(crate) fn table(
     if let Some(column) = skipped {
         heads::take_marks(block, column);
     }
-    let filled = if context.places.records { 0 } else { heads::fill_down(block, skipped) };
+    let filled = if context.places.records { 0 } else { heads::fill_down(block, skipped, budget)? };
     let units = heads::take_units(block);
     let block = &*block;
     let (mut heads, measure) = heads::read(block);
@@ -107,6 +107,9 @@ pub(crate) fn table(
         || (valued == 1 && fields.len() > 1 && fields.iter().any(|f| !f.label.is_empty()))
     {
         return Ok(Err(Template));
+    }
+    for group in lines.iter().filter_map(|line| outline.groups[*line]) {
+        budget.copy(outline::label(&block.lines[group]).len())?;
     }
     add_units(&mut fields, block, &outline, &lines);
     roles::spread_units(&mut fields, units::split(&title).1.or_else(|| units::split(context.stem).1));

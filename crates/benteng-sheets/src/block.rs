@@ -64,7 +64,7 @@ struct Draft {
 }
 
 /// Finds all tables of a sheet, from the top to the bottom.
-pub(crate) fn find(sheet: Sheet, budget: &Budget) -> Result<Vec<Block>, Trouble> {
+pub(crate) fn find(sheet: Sheet, budget: &mut Budget) -> Result<Vec<Block>, Trouble> {
     let layout = sheet.layout;
     let mut grid = Grid::new(sheet, budget)?;
     if grid.cells.is_empty() {
@@ -75,7 +75,7 @@ pub(crate) fn find(sheet: Sheet, budget: &Budget) -> Result<Vec<Block>, Trouble>
         let (titles, notes) = (Vec::new(), Vec::new());
         let body = std::iter::once(1..grid.cells.len()).collect();
         let draft = Draft { columns: all, titles, header: 0..1, body, notes, numeric: true };
-        return Ok(vec![finish(&mut grid, draft)]);
+        return Ok(vec![finish(&mut grid, draft, budget)?]);
     }
     let mut drafts: Vec<Draft> = Vec::new();
     let mut loose: Vec<Area> = Vec::new();
@@ -126,7 +126,7 @@ pub(crate) fn find(sheet: Sheet, budget: &Budget) -> Result<Vec<Block>, Trouble>
     if let Some(last) = drafts.last_mut() {
         last.notes.extend(loose.iter().flat_map(|area| texts(&grid, area)));
     }
-    Ok(drafts.into_iter().map(|draft| finish(&mut grid, draft)).collect())
+    drafts.into_iter().map(|draft| finish(&mut grid, draft, budget)).collect()
 }
 
 /// Cuts a sheet at its blank rows, and where tables stand side by side.
@@ -254,9 +254,9 @@ pub(crate) fn is_note(text: &str) -> bool {
 }
 
 /// Takes the cells of a table out of the grid.
-fn finish(grid: &mut Grid, draft: Draft) -> Block {
+fn finish(grid: &mut Grid, draft: Draft, budget: &mut Budget) -> Result<Block, Trouble> {
     let Draft { columns, titles, header, body, mut notes, .. } = draft;
-    let paths = header::paths(grid, &header, &columns);
+    let paths = header::paths(grid, &header, &columns, budget)?;
     let mut lines = Vec::new();
     for row in body.into_iter().flatten() {
         let only = grid.filled(row, &columns);
@@ -272,7 +272,10 @@ fn finish(grid: &mut Grid, draft: Draft) -> Block {
         for (bottom, column) in down {
             let value = grid.cells[row][column].clone();
             for below in row + 1..=bottom {
-                if matches!(value, Value::Text(_)) && grid.cells[below][column].is_empty() {
+                if let Value::Text(text) = &value
+                    && grid.cells[below][column].is_empty()
+                {
+                    budget.copy(text.len())?;
                     grid.cells[below][column] = value.clone();
                 }
             }
@@ -282,6 +285,7 @@ fn finish(grid: &mut Grid, draft: Draft) -> Block {
     }
     lines.retain(|line| line.filled() > 0);
     // Footnotes that follow the last row at once.
+    notes.reverse();
     while let Some(last) = lines.last().filter(|_| lines.len() > 1) {
         let Some(text) = last.cells.iter().find_map(Value::as_text) else { break };
         let alone = last.filled() == 1 && (last.wide || last.cells[0].is_empty());
@@ -291,9 +295,10 @@ fn finish(grid: &mut Grid, draft: Draft) -> Block {
         }
         let words: Vec<String> =
             last.cells.iter().map(Value::shown).filter(|text| !text.is_empty()).collect();
-        notes.insert(0, words.join(" "));
+        notes.push(words.join(" "));
         lines.pop();
     }
+    notes.reverse();
     let headless = header.is_empty();
     let at: Vec<u32> = grid.columns[columns].to_vec();
     let kept: Vec<bool> = (0..at.len())
@@ -306,5 +311,5 @@ fn finish(grid: &mut Grid, draft: Draft) -> Block {
         let mut of = kept.iter();
         line.cells.retain(|_| of.next().copied().unwrap_or(false));
     }
-    Block { titles, notes, columns, lines, headless }
+    Ok(Block { titles, notes, columns, lines, headless })
 }

@@ -36,8 +36,11 @@ pub(crate) fn read(bytes: &Bytes, budget: &mut Budget) -> Result<Vec<Sheet>, Tro
         sheet.put(0, column, Value::text(field.name()), budget)?;
     }
     let mut first = 1_u32;
+    // Rows of nulls cost the file and the sheet nothing, and must end all the same.
+    let mut decoded = Budget::new(budget.limits);
     for batch in builder.with_batch_size(ROWS_AT_ONCE).build().map_err(Trouble::damaged)? {
         let batch = batch.map_err(Trouble::damaged)?;
+        decoded.spread((batch.num_rows() * fields.len().max(1)) as u64)?;
         let columns: Result<Vec<Vec<Value>>, Trouble> = batch.columns().iter().map(values).collect();
         let mut columns: Vec<_> = columns?.into_iter().map(Vec::into_iter).collect();
         for _ in 0..batch.num_rows() {

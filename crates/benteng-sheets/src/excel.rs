@@ -22,9 +22,11 @@ pub(crate) fn xlsx(bytes: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, Trou
         XlsxError::Password => Trouble::Locked,
         other => Trouble::damaged(other),
     })?;
+    // Counted first: looking for hidden rows unpacks a part for each sheet.
+    let listed = listed(&book, budget)?;
     let mut hidden = hidden::rows(bytes, &budget.limits);
     let mut sheets = Vec::new();
-    for mut sheet in listed(&book, budget)? {
+    for mut sheet in listed {
         let name = sheet.name.clone().unwrap_or_default();
         sheet.hidden_rows = hidden.remove(&name).unwrap_or_default();
         sheet.merges = merges(book.merge_cells_by_sheet_name(&name).unwrap_or_default());

@@ -83,7 +83,8 @@ pub(crate) struct Places {
 impl Places {
     pub(crate) fn cell(&self, row: u32, column: Option<u32>, label: &str) -> String {
         match (&self.sheet, column) {
-            _ if self.records => format!("#{row}.{label}"),
+            // Cut: each row that is set aside repeats it.
+            _ if self.records => format!("#{row}.{label:.100}"),
             (Some(sheet), Some(column)) => format!("{sheet}!{}{row}", letters(column)),
             (None, Some(column)) => format!("{}{row}", letters(column)),
             (Some(sheet), None) => format!("{sheet}!{row}"),

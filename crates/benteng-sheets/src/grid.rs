@@ -87,18 +87,13 @@ impl Look {
 }
 
 impl Grid {
-    pub(crate) fn new(sheet: Sheet, budget: &Budget) -> Result<Grid, Trouble> {
+    pub(crate) fn new(sheet: Sheet, budget: &mut Budget) -> Result<Grid, Trouble> {
         let columns: BTreeSet<u32> =
             sheet.rows.iter().flat_map(|row| row.cells.iter().map(|cell| cell.0)).collect();
         let columns: Vec<u32> = columns.into_iter().collect();
         budget.columns(columns.len())?;
         let area = (sheet.rows.len() as u64).saturating_mul(columns.len() as u64);
-        if !budget.allows(area, 0) {
-            return Err(Trouble::too_large(
-                format!("Isi lembar kerja tersebar di {area} sel."),
-                format!("The cells of a sheet are scattered over an area of {area}."),
-            ));
-        }
+        budget.spread(area)?;
         let places: Vec<u32> = sheet.rows.iter().map(|row| row.number).collect();
         let mut cells = Vec::with_capacity(places.len());
         for row in sheet.rows {
@@ -175,7 +170,7 @@ mod tests {
         for (row, column) in [(1, 0), (1_048_576, 16_383)] {
             sheet.put(row, column, Value::Number(1.0), &mut budget).expect("two cells are cheap");
         }
-        let grid = Grid::new(sheet, &budget).expect("a small grid");
+        let grid = Grid::new(sheet, &mut budget).expect("a small grid");
         assert_eq!((grid.cells.len(), grid.columns.as_slice()), (2, [0, 16_383].as_slice()));
         assert_eq!(grid.bands(0..2, &(0..2)).len(), 2);
     }

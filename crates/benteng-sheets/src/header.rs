@@ -3,9 +3,11 @@
 use std::ops::Range;
 
 use crate::grid::{Grid, Look};
+use crate::limits::Budget;
 use crate::number;
 use crate::periods;
 use crate::sheet::Value;
+use crate::trouble::Trouble;
 
 /// Rows of data that are looked at to tell a header from them.
 const ROWS_COMPARED: usize = 200;
@@ -161,7 +163,12 @@ fn counts_columns(grid: &Grid, row: usize, columns: &Range<usize>) -> bool {
 }
 
 /// What the header says of each column, from its upper rows to its lower ones.
-pub(crate) fn paths(grid: &Grid, header: &Range<usize>, columns: &Range<usize>) -> Vec<Vec<String>> {
+pub(crate) fn paths(
+    grid: &Grid,
+    header: &Range<usize>,
+    columns: &Range<usize>,
+    budget: &mut Budget,
+) -> Result<Vec<Vec<String>>, Trouble> {
     let mut names: Vec<Vec<String>> = vec![vec![String::new(); columns.len()]; header.len()];
     for (names, row) in names.iter_mut().zip(header.clone()) {
         for (name, column) in names.iter_mut().zip(columns.clone()) {
@@ -176,6 +183,7 @@ pub(crate) fn paths(grid: &Grid, header: &Range<usize>, columns: &Range<usize>) 
         let text = shown(&grid.cells[span.top][span.left]);
         for row in span.top..=span.bottom.min(header.end - 1) {
             for column in span.left.max(columns.start)..=span.right.min(columns.end.saturating_sub(1)) {
+                budget.copy(text.len())?;
                 names[row - header.start][column - columns.start].clone_from(&text);
             }
         }
@@ -185,6 +193,7 @@ pub(crate) fn paths(grid: &Grid, header: &Range<usize>, columns: &Range<usize>) 
         for column in 1..columns.len() {
             let below = names[row + 1..].iter().any(|lower| !lower[column].is_empty());
             if !merged && names[row][column].is_empty() && below && column > 1 {
+                budget.copy(names[row][column - 1].len())?;
                 names[row][column] = names[row][column - 1].clone();
             }
         }
@@ -198,7 +207,7 @@ pub(crate) fn paths(grid: &Grid, header: &Range<usize>, columns: &Range<usize>) 
         }
         path
     };
-    (0..columns.len()).map(path).collect()
+    Ok((0..columns.len()).map(path).collect())
 }
 
 fn shown(value: &Value) -> String {

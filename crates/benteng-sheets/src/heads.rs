@@ -2,11 +2,13 @@
 
 use crate::block::{Block, Column, Line};
 use crate::grid::Look;
+use crate::limits::Budget;
 use crate::names::{Taken, indonesian, is_english, slug};
 use crate::number;
 use crate::outline::is_total;
 use crate::periods;
 use crate::sheet::Value;
+use crate::trouble::Trouble;
 use crate::units;
 
 /// The header of one column, read.
@@ -132,9 +134,13 @@ pub(crate) fn take_marks(block: &mut Block, column: usize) {
 
 /// Fills a first column that names only the first row of each group, as people do without merging cells.
 /// Returns how many rows it filled.
-pub(crate) fn fill_down(block: &mut Block, skipped: Option<usize>) -> usize {
+pub(crate) fn fill_down(
+    block: &mut Block,
+    skipped: Option<usize>,
+    budget: &mut Budget,
+) -> Result<usize, Trouble> {
     let mut columns = (0..block.columns.len()).filter(|column| skipped != Some(*column));
-    let (Some(first), Some(second)) = (columns.next(), columns.next()) else { return 0 };
+    let (Some(first), Some(second)) = (columns.next(), columns.next()) else { return Ok(0) };
     let is_row =
         |line: &Line| line.cells[second].as_text().is_some_and(|text| !is_total(text)) && line.filled() > 1;
     let rows = || block.lines.iter().filter(|line| is_row(line));
@@ -143,7 +149,7 @@ pub(crate) fn fill_down(block: &mut Block, skipped: Option<usize>) -> usize {
     let begins = rows().next().is_some_and(|line| line.cells[first].as_text().is_some());
     // Where few are blank, somebody forgot them.
     if !begins || blank * 2 < named || named + blank < block.lines.len().div_ceil(2) {
-        return 0;
+        return Ok(0);
     }
     let mut current = Value::Empty;
     let mut filled = 0;
@@ -151,11 +157,14 @@ pub(crate) fn fill_down(block: &mut Block, skipped: Option<usize>) -> usize {
         if !line.cells[first].is_empty() {
             current.clone_from(&line.cells[first]);
         } else if line.cells[second].as_text().is_some_and(|text| !is_total(text)) && line.filled() > 1 {
+            if let Value::Text(text) | Value::Error(text) = &current {
+                budget.copy(text.len())?;
+            }
             line.cells[first].clone_from(&current);
             filled += 1;
         }
     }
-    filled
+    Ok(filled)
 }
 
 /// The column that only counts the rows, and the rows where it does not.

@@ -14,6 +14,8 @@ use crate::trouble::Trouble;
 const DEPTH_MAX: usize = 16;
 /// Spans larger than this are slips.
 const SPAN_MAX: u32 = 512;
+/// Beyond this column a cell pushes none of later rows aside: each column costs memory, and time in every row.
+const WIDTH_MAX: usize = 4096;
 
 #[derive(Default)]
 struct Cell {
@@ -220,17 +222,17 @@ fn placed(table: Table) -> Piece {
                 column += 1;
             }
             let end = column + cell.across as usize;
-            if free.len() < end {
-                free.resize(end, 0);
+            if end <= WIDTH_MAX {
+                free.resize(end.max(free.len()), 0);
+                free[column..end].fill(row.saturating_add(cell.down));
             }
-            free[column..end].fill(row.saturating_add(cell.down));
+            piece.width = piece.width.max(u32::try_from(end).unwrap_or(u32::MAX));
             piece.height = piece.height.max(row.saturating_add(cell.down));
             piece.cells.push((row, u32::try_from(column).unwrap_or(u32::MAX), cell));
             column = end;
         }
         piece.height = piece.height.max(row + 1);
     }
-    piece.width = u32::try_from(free.len()).unwrap_or(u32::MAX);
     piece
 }
 
@@ -270,6 +272,12 @@ mod tests {
         let page =
             "<h2>Judul</h2><table><tr><td>a<td>b&amp;c<tr><td>1<br>2<td>3<script>var x='<td>';</script>";
         assert_eq!(rows(page), ["1: 0=Judul", "3: 0=a 1=b&c", "4: 0=1 2 1=3"]);
+    }
+
+    #[test]
+    fn spans_are_not_followed_without_end() {
+        let page = format!("<table><tr>{}<tr><td>a", "<td rowspan=2 colspan=512>".repeat(100));
+        assert_eq!(rows(&page), ["2: 4096=a"]);
     }
 
     proptest! {

@@ -147,8 +147,16 @@ pub(crate) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, Trou
     if node.get("type") == Some(&Node::Text("Topology".into())) {
         return Err(Trouble::Foreign("TopoJSON"));
     }
+    budget.copy(names_repeated(&node))?;
     let records = records(node).ok_or(Trouble::NoTable)?;
     Ok(vec![sheet(&records, budget)?])
+}
+
+/// Bytes of names that [`records`] copies into the rows of a list of lists.
+fn names_repeated(node: &Node) -> usize {
+    let Node::List(rows) = node else { return 0 };
+    let Some((Node::List(names), rows)) = rows.split_first() else { return 0 };
+    names.iter().map(|name| name.value().shown().len()).sum::<usize>().saturating_mul(rows.len())
 }
 
 /// The records of a document: the longest list of records in it, or columns side by side.
@@ -197,7 +205,7 @@ pub(crate) fn sheet(records: &[Node], budget: &mut Budget) -> Result<Sheet, Trou
                 fields.push(("id".to_owned(), id.value()));
             }
             if let Some(properties) = record.get("properties") {
-                flatten("", properties, 0, &mut fields);
+                flatten("", properties, 0, &mut fields, budget)?;
             }
             if let Some(geometry) = record.get("geometry") {
                 fields.push((
@@ -206,7 +214,7 @@ pub(crate) fn sheet(records: &[Node], budget: &mut Budget) -> Result<Sheet, Trou
                 ));
             }
         } else {
-            flatten("", record, 0, &mut fields);
+            flatten("", record, 0, &mut fields, budget)?;
         }
         for (name, value) in fields {
             let column = match columns.get(&name) {
@@ -229,16 +237,24 @@ pub(crate) fn sheet(records: &[Node], budget: &mut Budget) -> Result<Sheet, Trou
     Ok(sheet.in_order())
 }
 
-fn flatten(path: &str, node: &Node, depth: usize, out: &mut Vec<(String, Value)>) {
+fn flatten(
+    path: &str,
+    node: &Node,
+    depth: usize,
+    out: &mut Vec<(String, Value)>,
+    budget: &mut Budget,
+) -> Result<(), Trouble> {
     match node {
         Node::Record(fields) if depth < DEPTH_MAX => {
             for (key, inner) in fields {
+                budget.copy(path.len())?;
                 let name = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-                flatten(&name, inner, depth + 1, out);
+                flatten(&name, inner, depth + 1, out, budget)?;
             }
         }
         other => out.push((path.to_owned(), other.value())),
     }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -30,11 +30,14 @@ pub(crate) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, Trou
     let (mut records, mut folders): (Vec<Node>, Vec<String>) = (Vec::new(), Vec::new());
     let mut place: Option<Place> = None;
     let mut words = String::new();
+    // Elements and numbers are kept until the end, at many times their length.
+    let mut parts = Budget::new(budget.limits);
     loop {
         let event = reader.read_event().map_err(Trouble::damaged)?;
         match &event {
             Event::Eof => break,
             Event::Start(element) => {
+                parts.take(1, 0)?;
                 words.clear();
                 match element.local_name().into_inner() {
                     "Placemark" => place = Some(Place::default()),
@@ -58,7 +61,9 @@ pub(crate) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, Trou
                     ("Placemark", _) => {
                         if let Some(done) = place.take() {
                             budget.take(1, 0)?;
-                            records.push(record(done, folders.iter().rfind(|name| !name.is_empty())));
+                            let folder = folders.iter().rfind(|name| !name.is_empty());
+                            budget.copy(folder.map_or(0, String::len))?;
+                            records.push(record(done, folder));
                         }
                     }
                     ("Folder", _) => {
@@ -82,7 +87,10 @@ pub(crate) fn read(bytes: &[u8], budget: &mut Budget) -> Result<Vec<Sheet>, Trou
                             place.fields.push((field, Node::Text(words.trim().into())));
                         }
                     }
-                    ("coordinates", Some(place)) => place.rings.push(positions(&words)),
+                    ("coordinates", Some(place)) => {
+                        parts.take(words.matches(',').count() as u64, 0)?;
+                        place.rings.push(positions(&words));
+                    }
                     ("Point" | "LineString" | "LinearRing" | "Polygon", Some(place)) => place.close(name),
                     _ => {}
                 }

@@ -6,7 +6,7 @@
 //! `areas`, `checks` (doubts) -> `unpivot` (years become rows).
 //! Back: [`Delivery`] or [`Refusal`], both with a [`Report`] in Indonesian and English.
 //!
-//! Pure: no clock, no files, no randomness; memory is bounded by [`Limits`].
+//! Pure: no clock, no files, no randomness; cells are bounded by [`Limits`], the memory of libraries is not (decision 0042).
 //! Not here: where tables are stored, who may send them, what is published.
 
 mod archive; // ZIP: what is in it, and no bombs

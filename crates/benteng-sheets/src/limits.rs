@@ -8,7 +8,7 @@ use crate::trouble::Trouble;
 pub struct Limits {
     /// Bytes of the file.
     pub bytes: u64,
-    /// Bytes after unpacking, and bytes of text in all cells.
+    /// Bytes after unpacking, and bytes of text in all cells. Half as many may be copies of labels.
     pub unpacked: u64,
     /// Cells of all sheets, with the empty ones between them.
     pub cells: u64,
@@ -29,17 +29,30 @@ impl Default for Limits {
 pub(crate) struct Budget {
     cells: u64,
     text: u64,
+    /// Cells of all grids, with the empty ones.
+    area: u64,
+    /// Bytes of texts that the file says once and its tables many times.
+    copies: u64,
+    /// Cells and bytes of text of all tables whose periods become rows. Apart from what was read: they take its place.
+    long: (u64, u64),
     pub(crate) limits: Limits,
 }
 
 impl Budget {
     pub(crate) fn new(limits: Limits) -> Budget {
-        Budget { cells: limits.cells, text: limits.unpacked, limits }
+        Budget {
+            cells: limits.cells,
+            text: limits.unpacked,
+            area: limits.cells,
+            copies: limits.unpacked / 2,
+            long: (limits.cells, limits.unpacked),
+            limits,
+        }
     }
 
     /// Pays for one cell.
     pub(crate) fn cell(&mut self, value: &Value) -> Result<(), Trouble> {
-        let text = if let Value::Text(text) = value { text.len() as u64 } else { 0 };
+        let text = if let Value::Text(text) | Value::Error(text) = value { text.len() as u64 } else { 0 };
         self.take(1, text)
     }
 
@@ -55,6 +68,36 @@ impl Budget {
                 format!("The file holds more than the limit of {} cells.", self.limits.cells),
             )),
         }
+    }
+
+    /// Pays for the cells of a grid, filled or not.
+    pub(crate) fn spread(&mut self, area: u64) -> Result<(), Trouble> {
+        self.area = self.area.checked_sub(area).ok_or_else(|| {
+            let limit = self.limits.cells;
+            Trouble::too_large(
+                format!("Isi berkas tersebar di lebih dari {limit} sel."),
+                format!("The cells of the file are scattered over an area of more than {limit}."),
+            )
+        })?;
+        Ok(())
+    }
+
+    /// Pays for bytes of text that are about to be copied into other rows or columns.
+    pub(crate) fn copy(&mut self, bytes: usize) -> Result<(), Trouble> {
+        self.copies = self.copies.checked_sub(bytes as u64).ok_or_else(|| {
+            Trouble::too_large(
+                "Judul atau nama yang panjang berlaku untuk terlalu banyak baris atau kolom.",
+                "Long headings or names hold for too many rows or columns.",
+            )
+        })?;
+        Ok(())
+    }
+
+    /// Pays for a table whose periods become rows, if that much is left.
+    pub(crate) fn lengthen(&mut self, cells: u64, text: u64) -> bool {
+        let left = self.long.0.checked_sub(cells).zip(self.long.1.checked_sub(text));
+        self.long = left.unwrap_or(self.long);
+        left.is_some()
     }
 
     /// Whether so many cells could still be paid.

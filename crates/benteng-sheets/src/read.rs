@@ -21,6 +21,8 @@ use crate::{archive, columnar, delimited, excel, excel_xml, html, json, kml, ope
 
 /// A file with more tables than this is none that a person made.
 const TABLES_MAX: usize = 2000;
+/// Letters of a sheet's name that are kept: each table, and each row that is set aside, repeats it.
+const NAME_MAX: usize = 100;
 
 /// A file as it was handed in.
 #[derive(Clone, Debug)]
@@ -58,7 +60,7 @@ pub struct Delivery {
 /// Reads all tables of one file.
 ///
 /// Errors: a [`Refusal`] whose report says why and what to do; nothing is read in part.
-/// Memory and time are bounded by `options.limits`.
+/// `options.limits` bound what libraries hand over, not what they spend before: a node calls this in another process.
 pub fn read(file: &Named<'_>, options: &Options<'_>) -> Result<Delivery, Refusal> {
     let mut report = Report { file: file.name.to_owned(), ..Report::default() };
     // Libraries that read foreign formats may panic on bytes that nobody foresaw: that is a damaged file.
@@ -99,7 +101,8 @@ fn tables(file: &Named<'_>, options: &Options<'_>, report: &mut Report) -> Resul
     let mut taken = Taken::default();
     let mut tables = Vec::new();
     let texts = matches!(format, Format::Csv | Format::Html | Format::Kml | Format::Kmz);
-    for sheet in sheets {
+    for mut sheet in sheets {
+        sheet.name = sheet.name.map(|name| name.chars().take(NAME_MAX).collect());
         let (name, hidden) = (sheet.name.clone(), sheet.hidden);
         let places = Places { sheet: name.clone(), records: sheet.layout == Layout::Records, texts };
         let shown = name.clone().unwrap_or_default();
@@ -113,7 +116,7 @@ fn tables(file: &Named<'_>, options: &Options<'_>, report: &mut Report) -> Resul
         };
         let blank = sheet.rows.is_empty();
         report.messages.extend(hidden_rows(&sheet));
-        let blocks = block::find(sheet, &budget)?;
+        let blocks = block::find(sheet, &mut budget)?;
         if blocks.is_empty() && name.is_some() {
             let text = if blank {
                 Text::new(format!("Lembar \"{shown}\" kosong."), format!("Sheet \"{shown}\" is empty."))
@@ -144,7 +147,7 @@ fn tables(file: &Named<'_>, options: &Options<'_>, report: &mut Report) -> Resul
         }
         for mut block in blocks {
             let title = block.titles.first().cloned().unwrap_or_else(|| shown.clone());
-            match assemble::table(&mut block, &context, &budget, &mut taken)? {
+            match assemble::table(&mut block, &context, &mut budget, &mut taken)? {
                 Ok((table, about)) => {
                     tables.push(table);
                     report.tables.push(about);

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::report::{Code, Message, Severity, Text};
+use crate::report::{Code, Message, Refusal, Report, Severity, Text};
 
 /// What ends the reading of a file.
 #[derive(Clone, Debug, PartialEq)]
@@ -15,6 +15,14 @@ pub(crate) enum Trouble {
     /// Beyond a limit: which, in both languages.
     TooLarge(Text),
     Damaged(String),
+}
+
+impl Refusal {
+    /// Refuses a file for a limit that the caller keeps; takes which, in Indonesian and English.
+    pub fn too_large(file: String, id: &str, en: &str) -> Refusal {
+        let messages = vec![Trouble::too_large(id, en).message()];
+        Refusal { report: Report { file, messages, ..Report::default() } }
+    }
 }
 
 impl Trouble {

@@ -64,7 +64,7 @@ pub(crate) fn apply(
     rows: Rows,
     mode: Unpivot,
     measure: Option<&str>,
-    budget: &Budget,
+    budget: &mut Budget,
     messages: &mut Vec<Message>,
 ) -> Rows {
     let Rows { mut fields, places } = rows;
@@ -117,7 +117,18 @@ pub(crate) fn apply(
         (places.len() as u64).saturating_mul(moments.len() as u64).saturating_mul(fields.len() as u64);
     let text: usize =
         fields.iter().flat_map(|field| &field.cells).filter_map(Scalar::text).map(str::len).sum();
-    if moments.is_empty() || !budget.allows(cells, (text as u64).saturating_mul(moments.len() as u64)) {
+    if moments.is_empty() {
+        return Rows { fields, places };
+    }
+    let text = (text as u64).saturating_mul(moments.len() as u64);
+    let width = fields.len() - found.len() + measures.len();
+    let made = places.len().saturating_mul(moments.len()).saturating_mul(width);
+    if !budget.allows(cells, text) || !budget.lengthen(made as u64, text) {
+        let text = Text::new(
+            "Tahun atau bulan dibiarkan sebagai kolom: barisnya akan terlalu banyak. Pecah berkas ini.",
+            "Years or months were left as columns: there would be too many rows. Split the file.",
+        );
+        messages.push(Message::info(Code::UnpivotPossible, text));
         return Rows { fields, places };
     }
     say(&found, &moments, &empty, messages);

@@ -16,6 +16,8 @@ const LABELS_MAX: usize = 64 << 10;
 const GROWTH_MAX: usize = 8;
 /// Descriptions of one request at most. They come again every minute.
 const DESCRIPTIONS_MAX: usize = 10_000;
+/// Octets of one of them: in version 2 all may point to the same long text.
+const DESCRIPTION_MAX: usize = 4 << 10;
 
 /// What became of a request.
 #[derive(Clone, Debug, Default)]
@@ -110,7 +112,8 @@ pub fn decode(content_type: &str, body: &[u8], limit: usize) -> Result<Written, 
         return Err(RemoteWriteError::TooLarge { size, limit });
     }
     let body = snap::raw::Decoder::new().decompress_vec(body).map_err(|_| RemoteWriteError::Snappy)?;
-    let mut reader = Reader { room: limit.saturating_mul(GROWTH_MAX).min(1 << 30), ..Reader::default() };
+    let room = limit.saturating_mul(GROWTH_MAX).min(1 << 30);
+    let mut reader = Reader { room, room_of_series: room, ..Reader::default() };
     let mut symbols = Vec::new();
     if version == Version::Two {
         for field in Message(&body) {
@@ -145,6 +148,8 @@ struct Reader {
     labels: String,
     /// Octets that labels may still take.
     room: usize,
+    /// The same, counted once for each series: one without samples is work, too.
+    room_of_series: usize,
     refs: Vec<u64>,
 }
 
@@ -212,6 +217,13 @@ impl Reader {
         self.labels.clear();
         // An empty value is the same as no label.
         labels.retain(|(_, value)| !value.is_empty());
+        // Before they are written out: in version 2 each may point to the same long text.
+        let told: usize = labels.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if told > self.room_of_series.min(LABELS_MAX) {
+            self.too_long(name);
+            return Ok(None);
+        }
+        self.room_of_series -= told;
         if let Err(twice) = push_labels(&mut self.labels, labels) {
             let reason = format_args!(
                 "label `{}` of {} comes twice; check the relabelling",
@@ -226,9 +238,7 @@ impl Reader {
         for field in series {
             match field? {
                 (2, _) if size > self.room || size > LABELS_MAX => {
-                    let reason =
-                        format_args!("the labels of {} are too long; send fewer series at once", shown(name));
-                    self.out.decoded.refuse(at, reason);
+                    self.too_long(name);
                     return Ok(None);
                 }
                 (2, sample) => self.sample(name, sample, &mut last)?,
@@ -244,6 +254,11 @@ impl Reader {
             self.out.decoded.refuse(at, reason);
         }
         Ok(Some(name))
+    }
+
+    fn too_long(&mut self, name: &str) {
+        let reason = format_args!("the labels of {} are too long; send fewer series at once", shown(name));
+        self.out.decoded.refuse(self.series, reason);
     }
 
     /// Adds a sample, unless it is the `last` one again (pain 27).
@@ -307,7 +322,8 @@ impl Reader {
         let kind = usize::try_from(kind).ok().and_then(|kind| KINDS.get(kind)).copied().unwrap_or_default();
         let known = self.out.descriptions.last().is_some_and(|last| last.name == name);
         let empty = kind.is_empty() && unit.is_empty() && help.is_empty();
-        if !known && !empty && self.out.descriptions.len() < DESCRIPTIONS_MAX {
+        let short = name.len() + unit.len() + help.len() <= DESCRIPTION_MAX;
+        if short && !known && !empty && self.out.descriptions.len() < DESCRIPTIONS_MAX {
             let (name, unit, help) = (name.to_owned(), unit.to_owned(), help.to_owned());
             self.out.descriptions.push(Description { name, kind, unit, help });
         }

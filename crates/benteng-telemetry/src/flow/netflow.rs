@@ -12,6 +12,9 @@ use super::state::{Domain, Key, Templates};
 use super::template::{self, Definition, Protocol};
 use crate::decoded::Micros;
 
+/// Records that one datagram brings at most, with those that waited for its templates: they may have one octet each.
+const RECORDS_MAX: u64 = 1 << 16;
+
 /// What all records of a datagram share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Datagram {
@@ -82,6 +85,10 @@ impl Domain {
         let mut nothing = 0_u32;
         // Sets are padded to four octets with zeros.
         while rest.len() >= least && !(rest.len() < 4 && rest.iter().all(|&octet| octet == 0)) {
+            if batch.record >= RECORDS_MAX {
+                batch.refuse(format_args!("too many records waited for template {id}; send it more often"));
+                break;
+            }
             batch.record += 1;
             let mut record = Record::default();
             let exported = datagram.sent.exported;

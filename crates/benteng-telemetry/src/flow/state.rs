@@ -188,6 +188,10 @@ impl Templates {
     /// Forgets all templates of a domain, of data or of options (RFC 7011, 8.1).
     pub(super) fn withdraw_all(&mut self, key: Key, options: bool) {
         if let Some(domain) = self.domains.get_mut(&key) {
+            let gone = domain.templates.values().filter(|template| template.options == options);
+            let weight: usize = gone.map(|template| template.fields.len()).sum();
+            domain.weight = domain.weight.saturating_sub(weight);
+            self.weight = self.weight.saturating_sub(weight);
             domain.templates.retain(|_, template| template.options != options);
         }
     }

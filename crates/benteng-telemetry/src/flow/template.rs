@@ -80,6 +80,8 @@ pub(super) fn next(rest: &mut &[u8], protocol: Protocol, options: bool) -> Optio
     let definition = match template.record_min() {
         _ if count > FIELDS_MAX => Definition::Invalid("it has too many fields"),
         0 => Definition::Invalid("its records have no length"),
+        // Else each octet of a set is the work of hundreds of fields.
+        least if count > 4 * least => Definition::Invalid("most of its fields have no length"),
         _ if id < 256 => Definition::Invalid("its number is reserved"),
         _ => Definition::Is(template),
     };

@@ -184,6 +184,30 @@ fn exporters_without_end_are_forgotten_in_time() {
     assert_eq!(templates.held().dropped, 9_000 - 4_096);
 }
 
+#[test]
+fn one_datagram_is_bounded_work() {
+    let mut templates = Templates::default();
+    let hollow = [vec![256, 512, 8, 4], [1, 0].repeat(511)].concat();
+    assert_eq!(templates.decode(router(), &ipfix(1, &[(2, &hollow)]), NOW).dropped(), 1);
+    for _ in 0..5 {
+        templates.decode(router(), &ipfix(2, &[(256, &[1; 30_000])]), NOW);
+    }
+    let decoded = templates.decode(router(), &ipfix(2, &[(2, &[256, 1, 8, 4])]), NOW);
+    assert_eq!((decoded.len(), decoded.dropped()), (1 << 16, 1));
+}
+
+#[test]
+fn withdrawn_templates_push_nobody_out() {
+    let mut templates = Templates::default();
+    templates.decode(router(), &ipfix(1, &[LAYOUT]), NOW);
+    let wide = [vec![256, 512], [1, 4].repeat(512)].concat();
+    let told_and_withdrawn = ipfix(2, &[(2, &wide), (2, &[2, 0])]);
+    for _ in 0..2_100 {
+        templates.decode(router(), &told_and_withdrawn, NOW);
+    }
+    assert_eq!(templates.decode(router(), &ipfix(1, &[FLOW]), NOW).len(), 1);
+}
+
 proptest! {
     #[test]
     fn garbage_and_truncations_never_panic(

@@ -71,7 +71,8 @@ impl<'d> Envelope<'d> {
     pub(super) fn admit(&mut self, own: usize) -> bool {
         self.record += 1;
         // A row costs something, however little it says.
-        let size = self.resource.len() + self.scope.len() + own + 128;
+        let size =
+            self.resource.len() + self.service.as_ref().map_or(0, String::len) + self.scope.len() + own + 128;
         let fits = self.room >= size;
         if fits {
             self.room -= size;

@@ -51,7 +51,7 @@ fn read_metric(envelope: &mut Envelope<'_>, metric: Message<'_>, rows: &mut Poin
         };
         let point = point.message()?;
         attributes::push(&mut labels, repeated(point, place))?;
-        if !envelope.admit(labels.len() + name.len()) {
+        if !envelope.admit(labels.len() + name.len() + unit.map_or(0, str::len)) {
             continue;
         }
         let base = Point {

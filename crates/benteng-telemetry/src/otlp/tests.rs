@@ -109,6 +109,16 @@ fn resources_are_not_written_out_without_end() {
     assert!((500..512).contains(&decoded.len()), "512 MiB of text");
 }
 
+#[test]
+fn units_are_not_written_out_without_end() {
+    // Points without a value pay and become no rows: the test needs no memory.
+    let (unit, points) = ("x".repeat(1 << 20), "{},".repeat(512));
+    let metric =
+        format!(r#"{{"name":"a","unit":"{unit}","gauge":{{"dataPoints":[{points}{{"asInt":1}}]}}}}"#);
+    let decoded = metrics(json(&metric).as_bytes(), Encoding::Json, ARRIVED).expect("OTLP");
+    assert_eq!((decoded.len(), decoded.dropped()), (0, 513));
+}
+
 proptest! {
     #[test]
     fn garbage_never_panics(body: Vec<u8>, text in r#"[{}\[\]":,a1]{0,30}"#) {

@@ -215,6 +215,18 @@ fn sizes_are_bounded_before_memory_is_taken() {
     assert!(written.decoded.refused[0].why.contains("too long"));
 }
 
+#[test]
+fn symbols_are_not_written_out_without_end() {
+    let mut request = request_2(vec![1, 2, 3, 5]);
+    request.symbols[5] = "x".repeat(60_000);
+    request.timeseries[0].samples.clear();
+    request.timeseries = vec![request.timeseries[0].clone(); 200];
+    request.timeseries[0].labels_refs.extend([4, 5]);
+    let written = decode(TWO, &pack(&request), 1 << 20).expect("a request");
+    assert_eq!(written.decoded.dropped(), 200 - (8 << 20) / 60_003);
+    assert_eq!((written.decoded.refused[0].at, written.descriptions.len()), (1, 0));
+}
+
 proptest! {
     #[test]
     fn garbage_and_truncations_never_panic(body: Vec<u8>, cut in 0..100_usize) {
