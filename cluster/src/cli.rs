@@ -102,6 +102,9 @@ pub(crate) enum Noun {
     /// A node of `benteng dev`: as `server`, but ends with its parent.
     #[command(hide = true)]
     NodeChild(ServerArgs),
+    /// Reads one file of an agency for the node that starts it.
+    #[command(hide = true, name = benteng_ingest::reader::VERB)]
+    FileReader,
 }
 
 #[derive(Args, Clone)]

@@ -86,6 +86,9 @@ fn main() -> ExitCode {
 }
 
 fn start(cli: Cli) -> Result<ExitCode> {
+    if matches!(cli.noun, Noun::FileReader) {
+        return Ok(benteng_ingest::reader::serve());
+    }
     // All TLS of this process is rustls on ring. It can only be there already if this ran twice.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = runtime(&cli)?;
@@ -128,6 +131,7 @@ async fn run(cli: Cli) -> Result<ExitCode> {
         Noun::Dev(args) => dev::run(args).await,
         Noun::Server(args) => server::run(&args.config, server::Mode::Server).await,
         Noun::NodeChild(args) => server::run(&args.config, server::Mode::Child).await,
+        Noun::FileReader => unreachable!("`start` serves it, without a runtime"),
         Noun::Init(args) => server::init(&args.config).map(done),
         Noun::Join(args) => server::join(&global, &args.config, args.token, args.replace).await.map(done),
         Noun::Recover(args) => server::recover(&args.config, args.accept_loss).await.map(done),

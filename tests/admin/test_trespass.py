@@ -4,6 +4,7 @@ On a site of its own: who comes first matters. `ani` is its administrator, `ana`
 
 import base64
 import contextlib
+import hashlib
 import io
 import json
 import urllib.error
@@ -182,6 +183,30 @@ def test_a_table_that_an_administrator_brings_back_keeps_its_rollup(ani, ana):
     ani(f"INSERT INTO back VALUES ({LONG_AGO}, 2)")
     ani("VACUUM back")
     assert ani("SELECT v_sum FROM back_1h") == [(3,)]
+    assert ana.state("SELECT v_sum FROM back_1h") == "42P01"
+
+
+def test_a_taken_name_holds_back_no_retention_and_loses_no_row(ani, ana):
+    ana("CREATE TABLE taken_1h (a int)")
+    ani(f"CREATE TABLE taken WITH (rollup = '1 hour', retention = '1 day') AS SELECT {LONG_AGO} AS time, 7 AS v")
+    ani("VACUUM taken")
+    [(rollup,)] = ani("SELECT name FROM system.tables WHERE name LIKE 'taken_1h%' AND owner = 'ani'")
+    assert (ani("SELECT v FROM taken"), ani(f"SELECT v_sum FROM {rollup}")) == ([], [(7,)])
+
+
+def test_nobody_gets_an_agencys_schema_by_being_first(user, ani, eve):
+    deliver = "/admin/v1/ingest/files?name=a.csv&opd="
+    dinsos = user("dinsos", "produsen")
+    assert eve.state("CREATE SCHEMA dinsos") == "42501"
+    assert eve.rest("namespaces", {"namespace": ["dinsos"]})[0] == 403
+    dinsos("CREATE SCHEMA dinsos")
+    assert ani.http(deliver + "dinsos", CSV)[1]["status"] == "imported"
+    # Before the site knows of the agency.
+    eve("CREATE SCHEMA dinas_pu")
+    ani.node.site.json("user", "create", "putu", "--role", "produsen", "--opd", "Dinas-PU")
+    status, answer = ani.http(deliver + "dinas_pu", CSV)
+    assert status >= 400
+    until("the refusal", lambda: "not of that agency" in json.dumps(answer) + ani.node.said())
 
 
 def test_no_folder_of_the_lake_is_had_for_the_asking(ani, ana):
@@ -263,6 +288,23 @@ def test_a_view_in_the_place_of_the_ledger_is_bounded(eve):
     until("the refusal", lambda: "more than 4096 elements" in json.dumps(answer) + eve.node.said())
 
 
+@pytest.mark.parametrize("ended, word", [(1, "Imported"), (2, "broke off")])
+def test_a_file_over_which_two_nodes_ended_is_not_read_again(ani, ended, word):
+    s3, inbox, archive = ani.node.s3(), {"Bucket": "satu-data-inbox"}, {"Bucket": "satu-data-archive"}
+    for bucket in (inbox, archive):
+        assert ani.http("/admin/v1/buckets", {"name": bucket["Bucket"]})[0] in (201, 409)
+    opd = f"racun{ended}"
+    body = f"desa,jiwa\n{opd},5\nWale,7\n".encode()
+    notes = f"_reading/{hashlib.md5(body).hexdigest()}/"
+    for process in range(ended):
+        s3.put_object(**archive, Key=f"{notes}{process}", Body=b"")
+    s3.put_object(**inbox, Key=f"{opd}/a.csv", Body=body)
+    until("the letter", lambda: s3.list_objects_v2(**inbox, Prefix=f"{opd}/laporan/")["KeyCount"])
+    assert word in s3.get_object(**inbox, Key=f"{opd}/laporan/a.csv.txt")["Body"].read().decode()
+    assert s3.list_objects_v2(**archive, Prefix=f"{opd}/")["KeyCount"] == 1
+    until("the end of the notes", lambda: not s3.list_objects_v2(**archive, Prefix=notes)["KeyCount"])
+
+
 def test_a_file_that_fails_holds_up_its_own_agency_alone(ani):
     assert ani.http("/admin/v1/ingest/files?opd=macet&name=a.csv", CSV)[1]["status"] == "imported"
     ani("""UPDATE macet.deliveries SET "tables" = 'broken'""")
@@ -277,5 +319,8 @@ def test_a_file_that_fails_holds_up_its_own_agency_alone(ani):
     until("the other agency's letter", lambda: keys("zona/laporan/"))
     assert keys("macet/") == ["macet/a.csv", "macet/b.csv"]
     until("the warning", lambda: "a dropped file waits" in ani.node.said())
+    s3.put_object(**inbox, Key="zona/b.csv", Body=CSV)
+    until("another look", lambda: keys("zona/laporan/b.csv"))
+    assert sum("a dropped file waits" in line and "macet" in line for line in ani.node.said().splitlines()) == 1
     s3.delete_object(**inbox, Key="macet/a.csv")
     until("the later file's letter", lambda: keys("macet/laporan/b.csv"))

@@ -135,6 +135,30 @@ def test_buckets_outlive_rows(connection, twins):
     assert connection.execute(f"SELECT sum(rows), sum(octets_sum) FROM {hours}").fetchone() == (101, 5950), "all there were"
 
 
+def test_retention_waits_for_a_rollup_that_fails(connection, run, fails, twins):
+    table = twins[0]
+    waits = f"SELECT retention_waits FROM system.tables WHERE name = '{table}'"
+    connection.execute(f"CREATE TABLE {table}_1h (n int)")
+    connection.execute(f"INSERT INTO {table} VALUES ('2020-01-01', 'kominfo', 'a', 7, 0)")
+    connection.execute(f"ALTER TABLE {table} SET (rollup = '1 hour', retention = '30 days')")
+    assert "rename it or drop it" in fails(f"VACUUM {table}")[1]
+    assert run(f"SELECT octets FROM {table}") == [(7,)] and run(waits) == [(True,)]
+    connection.execute(f"DROP TABLE {table}_1h")
+    connection.execute(f"VACUUM {table}")
+    assert run(f"SELECT octets FROM {table}") == [] and run(waits) == [(False,)]
+    assert run(f"SELECT octets_sum FROM {table}_1h") == [(7,)]
+
+
+def test_a_rollup_that_is_behind_takes_old_rows_and_keeps_older_buckets(connection, run, twins):
+    table = twins[0]
+    for days, options in [(90, "rollup = '1 hour'"), (50, "rollup = '', retention = '60 days'"), (40, "rollup = '1 hour', retention = '30 days'")]:
+        connection.execute(f"INSERT INTO {table} VALUES (now() - INTERVAL '{days} days', 'kominfo', 'a', {days}, 0)")
+        connection.execute(f"ALTER TABLE {table} SET ({options})")
+        connection.execute(f"VACUUM {table}")
+    assert run(f"SELECT octets FROM {table}") == []
+    assert run(f"SELECT octets_sum FROM {table}_1h ORDER BY time") == [(90,), (50,), (40,)]
+
+
 def test_a_rollup_says_what_it_needs(connection, twins):
     table = twins[0]
     for options, why in [

@@ -155,7 +155,7 @@ fn cost(error: &Error) -> usize {
         Error::Lake(error) => cost_of_lake(error),
         Error::Shared(error) => cost_of_lake(error),
         Error::Name { .. } => TRIES,
-        Error::Busy | Error::Objects(_) => 1,
+        Error::Busy | Error::Objects(_) | Error::Reader(_) => 1,
     }
 }
 

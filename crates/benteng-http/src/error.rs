@@ -158,6 +158,7 @@ impl From<benteng_ingest::Error> for ApiError {
         match error {
             Error::Busy => ApiError::new(StatusCode::TOO_MANY_REQUESTS, "busy", error),
             Error::Name { .. } => ApiError::bad_request(error),
+            Error::Reader(_) => ApiError::unavailable(error),
             Error::Lake(error) => error.into(),
             Error::Objects(error) => error.into(),
             Error::Shared(error) => match error.as_ref() {

@@ -26,7 +26,7 @@ use axum::routing::any;
 use axum::{Json, Router};
 use benteng_host::Clock;
 use benteng_identity::{Identity, Secret};
-use benteng_lake::{QueryRuntime, Tables, Viewer};
+use benteng_lake::{QueryRuntime, Tables, Viewer, weigh_paths};
 use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use serde::Serialize;
@@ -176,6 +176,7 @@ impl Call {
 
     /// The body, as JSON.
     fn read<T: DeserializeOwned>(&self) -> Result<T, Fault> {
+        weigh_paths(&self.body).map_err(|e| Fault::bad_request(e.to_string()))?;
         serde_json::from_slice(&self.body)
             .map_err(|e| Fault::bad_request(format!("the body is not the JSON expected here: {e}")))
     }

@@ -351,7 +351,9 @@ fn enabled(view: &dyn benteng_host::KvView, user: &str) -> benteng_meta::Result<
 }
 
 fn principal(name: &str, row: &UserRow, confirmed: bool) -> Principal {
-    Principal { name: name.to_owned(), roles: row.roles.clone(), opd: row.opd.clone(), confirmed }
+    // Earlier versions have let a user have the site's name. With that name, only the site itself has an agency.
+    let opd = row.opd.clone().filter(|_| name != SITE);
+    Principal { name: name.to_owned(), roles: row.roles.clone(), opd, confirmed }
 }
 
 fn check_roles(name: &str, roles: &[Role]) -> Result<()> {
@@ -359,4 +361,17 @@ fn check_roles(name: &str, roles: &[Role]) -> Result<()> {
         return Err(Error::NoRole(name.to_owned()));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_row_makes_a_user_the_site() {
+        let (roles, opd) = (vec![Role::Admin], Some(SITE.to_owned()));
+        let row = UserRow { roles, opd, scram: None, disabled: false, created: SiteTime(0) };
+        assert_eq!(principal(SITE, &row, true).opd, None);
+        assert_eq!(principal("budi", &row, true).opd, row.opd);
+    }
 }

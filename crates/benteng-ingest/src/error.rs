@@ -17,6 +17,12 @@ pub enum Error {
     /// More comes in than can be written now.
     #[error("the site is busy: more comes in than it can write; send it again in a while")]
     Busy,
+    /// The process that reads a file did not start, or was ended from outside.
+    #[error(
+        "the process that reads the file failed ({0}); send it again, and if that lasts, look at the node's free \
+         memory, its limit of processes and /proc"
+    )]
+    Reader(#[source] std::io::Error),
     /// The lake refuses, or fails, for several requests at once.
     #[error(transparent)]
     Shared(std::sync::Arc<benteng_lake::Error>),

@@ -7,7 +7,7 @@ use benteng_identity::{Action, Principal, Resource, authorize};
 use benteng_lake::{Lake, LakeSession, Viewer, quoted};
 use benteng_meta::{LakeRejection, RelationKind};
 use benteng_objects::{Bucket, Objects, PutOptions};
-use benteng_sheets::{Delivery, Named, Options, Refusal, Report, Shape, Unpivot};
+use benteng_sheets::{Delivery, Options, Refusal, Report, Shape, Unpivot};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use ring::digest::{SHA256, digest};
@@ -15,10 +15,11 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::ledger::{self, Last, Made};
+use crate::reader::{self, Order};
 use crate::{Error, Result, areas, tables};
 
 /// Originals are kept here, each under its agency and its SHA-256.
-const ARCHIVE: &str = "satu-data-archive";
+pub(crate) const ARCHIVE: &str = "satu-data-archive";
 /// Files that are read at once: each may unpack to hundreds of MiB.
 const AT_ONCE: usize = 2;
 /// How often an import that lost a race is done again.
@@ -185,13 +186,25 @@ impl Files {
     /// Makes the agency's schema and its ledger if they are not there.
     async fn prepare(&self, who: &Arc<Principal>, session: &LakeSession, opd: &str) -> Result<()> {
         let known = match self.lake.tables() {
-            Some(tables) => tables.catalog(&Viewer(Arc::clone(who))).await?.namespace(opd)?,
+            Some(tables) => {
+                let catalog = tables.catalog(&Viewer(Arc::clone(who))).await?;
+                catalog.namespace(opd)?.map(|row| (row, catalog))
+            }
             None => None,
         };
         match known {
-            Some(row) => {
+            Some((row, catalog)) => {
                 authorize(who, Action::CreateTable, Resource::Schema { name: opd, owner: &row.owner })
                     .map_err(benteng_lake::Error::from)?;
+                // Who has made the schema may have made its ledger and tables, and would read what is delivered.
+                if row.owner != who.name && catalog.is_stranger(&row.owner, opd)? {
+                    let why = format!(
+                        "schema {opd} belongs to {:?}, who is not of that agency; drop the schema, or create that \
+                         user anew with `--opd {opd} --inherit`",
+                        row.owner
+                    );
+                    return Err(benteng_lake::Error::BadArgument(why).into());
+                }
             }
             None => {
                 // Nobody owns it yet: only who manages all schemas says which agencies there are.
@@ -217,7 +230,7 @@ impl Files {
     }
 
     /// Keeps the file as it came; returns where.
-    async fn keep(&self, opd: &str, sha256: &str, file: &Handed) -> Result<String> {
+    pub(crate) async fn keep(&self, opd: &str, sha256: &str, file: &Handed) -> Result<String> {
         let bucket = self.bucket(ARCHIVE).await?;
         let name = file.name.rsplit(['/', '\\']).next().unwrap_or_default();
         let key = format!("{opd}/{sha256}/{name}");
@@ -227,7 +240,7 @@ impl Files {
         Ok(format!("s3://{ARCHIVE}/{key}"))
     }
 
-    /// Reads the file on the threads for queries: it may take a core for seconds.
+    /// Reads the file in a process of its own: it may take gigabytes, and a core for minutes.
     async fn read(
         &self,
         file: &Handed,
@@ -237,11 +250,7 @@ impl Files {
             last.iter().flat_map(|last| last.made.iter().map(|made| made.shape.clone())).collect();
         let areas = areas::read(&self.lake).await?;
         let Handed { name, bytes, unpivot, .. } = file.clone();
-        let read = async move {
-            let options = Options { unpivot, areas: areas.as_ref(), earlier: &earlier, ..Options::default() };
-            benteng_sheets::read(&Named { name: &name, bytes }, &options)
-        };
-        Ok(self.lake.runtime().run(read).await?)
+        reader::read(Order { name, unpivot, areas, earlier }, bytes).await.map_err(Error::Reader)
     }
 
     async fn store(

@@ -1,22 +1,25 @@
 //! Files that are dropped by S3: `satu-data-inbox/<agency>/<file>` becomes tables, and a letter about it lies beside it.
 //! Who may write to the bucket speaks for all agencies there.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
+use std::io::ErrorKind;
 use std::time::Duration;
 
 use benteng_consensus::Group;
 use benteng_lake::Viewer;
 use benteng_meta::query::Listed;
-use benteng_meta::{DeleteKey, Match, Rejection};
+use benteng_meta::{DeleteKey, ETag, Match, Rejection};
 use benteng_objects::{Bucket, GetOptions, ListAfter, ListOptions, PutOptions};
 use benteng_sheets::{Message, Severity, Text, Unpivot};
+use benteng_telemetry::Micros;
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
 use futures::future::BoxFuture;
+use ring::digest::{SHA256, digest};
 use tokio::time::sleep;
 
-use crate::files::identifier;
-use crate::{Error, Files, Handed, Receipt, Result, Status};
+use crate::files::{ARCHIVE, identifier};
+use crate::{Error, Files, Handed, Receipt, Result, Status, now};
 
 /// Where files are dropped.
 const INBOX: &str = "satu-data-inbox";
@@ -24,8 +27,14 @@ const INBOX: &str = "satu-data-inbox";
 const LETTERS: &str = "laporan";
 /// Between two looks.
 const LOOK: Duration = Duration::from_secs(5);
+/// Looks between two warnings of a file that goes on failing: an hour.
+const REMINDER: u32 = 720;
 /// Files that one look takes.
 const FILES: usize = 100;
+/// The folder of the archive with an empty object `<entity tag>/<start of the process>` while a file is taken.
+const READING: &str = "_reading";
+/// Processes that may end over one file before it is refused unread. The first may have lost its power.
+const ENDED_MAX: usize = 2;
 
 /// A file in the inbox.
 struct Dropped<'a> {
@@ -47,10 +56,12 @@ impl Files {
     /// Takes what is dropped, again and again, while this node leads.
     pub fn keep_inbox<'a>(&'a self, group: &'a Group) -> BoxFuture<'a, ()> {
         Box::pin(async move {
+            let started = now();
+            let mut failed = HashMap::new();
             loop {
                 sleep(LOOK).await;
                 if group.is_leader()
-                    && let Err(e) = self.empty_inbox().await
+                    && let Err(e) = self.empty_inbox(started, &mut failed).await
                 {
                     tracing::info!(error = %e, "files in the inbox wait");
                 }
@@ -58,7 +69,8 @@ impl Files {
         })
     }
 
-    async fn empty_inbox(&self) -> Result<()> {
+    /// `failed`: of each agency that waits, the key of the file and how often it has failed since the last warning.
+    async fn empty_inbox(&self, started: Micros, failed: &mut HashMap<String, (String, u32)>) -> Result<()> {
         let bucket = self.bucket(INBOX).await?;
         let mut after = ListAfter::Start;
         // Agencies of which a file has failed: their later ones must not overtake it.
@@ -73,21 +85,77 @@ impl Files {
                 if waiting.contains(&agency) {
                     continue;
                 }
-                if let Err(e) = self.take(&bucket, &dropped, &Match::Tags(vec![row.etag])).await {
+                if let Err(e) = self.take_noted(&bucket, &dropped, row.etag, started).await {
                     let Dropped { opd, name, .. } = dropped;
-                    tracing::warn!(error = %e, opd, file = name, "a dropped file waits, and its agency's later ones");
+                    let same = failed.get(&agency).filter(|(before, _)| before == key);
+                    let times = same.map_or(0, |(_, times)| (times + 1) % REMINDER);
+                    if times == 0 {
+                        tracing::warn!(error = %e, opd, file = name, "a dropped file waits, and its agency's later ones");
+                    }
+                    failed.insert(agency.clone(), (key.clone(), times));
                     waiting.insert(agency);
                 }
             }
             match page.lines.last() {
                 Some(last) if page.more => after = ListAfter::Line(last.name().to_owned()),
-                _ => return Ok(()),
+                _ => break,
             }
         }
+        failed.retain(|agency, _| waiting.contains(agency));
+        Ok(())
+    }
+
+    /// Takes a file under a note that outlives the process. Without it, a file that takes all memory of the machine
+    /// would end every next reader or leader, for ever.
+    async fn take_noted(
+        &self,
+        bucket: &Bucket,
+        dropped: &Dropped<'_>,
+        etag: ETag,
+        started: Micros,
+    ) -> Result<()> {
+        let archive = self.bucket(ARCHIVE).await?;
+        let prefix = format!("{READING}/{etag}/");
+        let own = format!("{prefix}{}", started.0);
+        let options = ListOptions { prefix, limit: FILES, ..ListOptions::default() };
+        let page = self.objects.list(&archive, &options).await?;
+        let mut others: Vec<String> = page.lines.iter().map(|line| line.name().to_owned()).collect();
+        others.retain(|key| *key != own);
+        self.note(&archive, &own).await?;
+        let taken = self.take(bucket, dropped, &Match::Tags(vec![etag]), others.len()).await;
+        if matches!(&taken, Err(Error::Reader(e)) if e.kind() == ErrorKind::Interrupted) {
+            self.note(&archive, &format!("{own}-reader-{}", now().0)).await?;
+        }
+        let mut gone = if taken.is_ok() { others } else { Vec::new() };
+        gone.push(own);
+        let gone: Vec<DeleteKey> = gone.into_iter().map(|key| DeleteKey { key, if_match: None }).collect();
+        if let Err(e) = self.objects.delete(&archive, gone).await {
+            tracing::info!(error = %e, "the note that a dropped file is being read stays");
+        }
+        taken
+    }
+
+    async fn note(&self, archive: &Bucket, key: &str) -> Result<()> {
+        let options = PutOptions { length: Some(0), ..PutOptions::default() };
+        self.objects.put(archive, key, options, Box::pin(futures::stream::empty())).await?;
+        Ok(())
+    }
+
+    /// Keeps a file that is not read again; returns the letter about it.
+    async fn give_up(&self, file: &Handed) -> Result<String> {
+        let (opd, name) = (identifier("agency", &file.opd)?, &file.name);
+        let sha256 = hex::encode(digest(&SHA256, &file.bytes));
+        let original = self.keep(&opd, &sha256, file).await?;
+        tracing::error!(original, "processes ended over a dropped file; it is refused, look at it");
+        Ok(format!(
+            "{name}\n\nDitolak: pembacaan berkas terputus {ENDED_MAX} kali; bagilah, atau hubungi pengelola.\n\
+             Refused: reading the file broke off {ENDED_MAX} times; split it, or ask the operator.\n{original}\n"
+        ))
     }
 
     /// Imports a file, writes the letter, and takes the file out of the inbox unless there is another one by now.
-    async fn take(&self, bucket: &Bucket, dropped: &Dropped<'_>, seen: &Match) -> Result<()> {
+    /// `ended`: how many processes began with it and did not finish.
+    async fn take(&self, bucket: &Bucket, dropped: &Dropped<'_>, seen: &Match, ended: usize) -> Result<()> {
         let Dropped { key, opd, name } = *dropped;
         let turn = self.turn().await?;
         let got = self.objects.get(bucket, key, GetOptions::default()).await?;
@@ -105,8 +173,13 @@ impl Files {
                 bytes,
                 unpivot: Unpivot::default(),
             };
-            match self.import(turn, &Viewer::site().0, file).await {
-                Ok(receipt) => letter(&receipt),
+            let answer = if ended < ENDED_MAX {
+                self.import(turn, &Viewer::site().0, file).await.map(|receipt| letter(&receipt))
+            } else {
+                self.give_up(&file).await
+            };
+            match answer {
+                Ok(letter) => letter,
                 Err(e @ Error::Name { .. }) => format!("{name}\n\nDitolak / refused: {e}\n"),
                 // The site's trouble: the file stays, and is taken later.
                 Err(e) => return Err(e),

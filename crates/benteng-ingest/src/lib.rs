@@ -1,6 +1,6 @@
 //! Data that come by themselves (floor 6): from the hands of agencies into tables of the lake.
 //!
-//! A file: [`Files::import`] -> the original, kept as it came -> `benteng_sheets::read` -> `tables` (one for each table of
+//! A file: [`Files::import`] -> the original, kept as it came -> [`reader`] (`benteng_sheets::read`) -> `tables` (one for each table of
 //! the file) and `ledger` (what was delivered, what was set aside) -> one commit -> [`Receipt`].
 //!
 //! Rows: a door decodes a request -> [`Feeds::store`] -> `fit` (the table's columns, and what they hold) -> one durable
@@ -17,6 +17,7 @@ mod fit; // rows as their table has them
 mod inbox; // files that are dropped by S3
 mod ledger; // what was delivered, and what was set aside
 mod owners; // whose an address is, and whose a link
+pub mod reader; // the process that reads a file
 pub mod sql; // statements that are made here, and values in them
 mod tables; // tidy tables into the lake
 mod tags; // tags that carry values

@@ -178,6 +178,8 @@ impl Lake {
         }
         let state = SessionStateBuilder::new().with_config(config).with_default_features();
         let state = state.with_type_planner(Arc::new(crate::BoundedArrays));
+        let state =
+            state.with_query_planner(Arc::new(crate::copies::Planner { memory: self.0.options.memory }));
         let context = SessionContext::new_with_state(state.with_physical_optimizer_rules(rules).build());
         context.register_catalog(CATALOG, Arc::clone(&self.0.catalog) as Arc<dyn CatalogProvider>);
         functions::bounded::register(&context);

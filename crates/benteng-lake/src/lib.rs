@@ -15,6 +15,7 @@ mod bin_pack; // few files of many
 mod change; // DELETE, UPDATE, MERGE, TRUNCATE: files are written anew
 mod compact; // sorted rows without the buffers of their neighbours
 mod compared; // columns that conditions compare with constants
+mod copies; // long values that are copied into many rows
 mod define; // CREATE, ALTER, DROP
 mod entries; // what there is to query, with numbers that stay
 mod error; // what can go wrong, and what to do about it
@@ -63,6 +64,6 @@ pub use store::{ObjectLayer, ObjectLayerStore, StoreSource, Viewer};
 pub use structure::{STRUCTURE_MAX, structure};
 pub use system::{GroupSource, SystemSnapshot, SystemSource};
 pub use tables::{Arrived, Catalog, NewTable, NewView, Table, TableChange, Tables, View};
-pub use tables::{SHOWN_AS, TIMESTAMP_AS_OF, VERSION_AS_OF, namespace_location, uuid_of};
+pub use tables::{SHOWN_AS, TIMESTAMP_AS_OF, VERSION_AS_OF, namespace_location, uuid_of, weigh_paths};
 pub use upload::{BatchFormat, Upload};
 pub use walk::Walk;

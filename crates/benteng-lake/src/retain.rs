@@ -2,13 +2,14 @@
 //! least so much; whole days go, so that whole files do.
 
 use arrow::compute::kernels::cast_utils::parse_interval_month_day_nano;
+use chrono::{Months, TimeDelta, Utc};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use iceberg::spec::{PrimitiveType, Schema, Type};
 
 use crate::session::quoted;
 use crate::tables::Table;
-use crate::{Error, Lake, Result};
+use crate::{Error, Lake, Result, Viewer, rollup};
 
 /// The option of a table, and the property that keeps it.
 pub(crate) const OPTION: &str = "retention";
@@ -54,14 +55,48 @@ pub(crate) fn oldest(table: &Table) -> Result<Option<String>> {
     Ok(Some(format!("date_trunc('day', now() - INTERVAL '{kept}')")))
 }
 
+/// Whether a table is to forget days that a roll-up has not taken in.
+pub(crate) fn waits(table: &Table) -> bool {
+    let behind = || {
+        let span = parse_interval_month_day_nano(table.metadata.properties().get(PROPERTY)?).ok()?;
+        let months = Months::new(u32::try_from(span.months).ok()?);
+        // A day goes once all of it lies so far back.
+        let rest = TimeDelta::try_days(i64::from(span.days) + 1)?
+            .checked_add(&TimeDelta::nanoseconds(span.nanoseconds))?;
+        let due = Utc::now().checked_sub_months(months)?.checked_sub_signed(rest)?;
+        Some(rollup::needed_from(table)? <= due.timestamp_micros())
+    };
+    table.metadata.current_snapshot_id().is_some() && behind() == Some(true)
+}
+
 impl Lake {
-    /// Deletes the rows that a table keeps no longer, as its owner: by now the name may mean another's.
-    pub(crate) fn forget<'a>(&'a self, table: &'a Table) -> BoxFuture<'a, Result<()>> {
+    /// Brings the roll-ups of a table up to date, then deletes the rows that it keeps no longer and they have taken in.
+    pub(crate) fn roll_up_and_forget<'a>(&'a self, table: &'a Table) -> BoxFuture<'a, Result<()>> {
         async move {
-            let Some(oldest) = oldest(table)? else { return Ok(()) };
-            let (schema, name) = (quoted(&table.namespace), quoted(&table.name));
-            let delete = format!("DELETE FROM {schema}.{name} WHERE {COLUMN} < {oldest}");
-            self.session_within(&table.row.owner)?.query(delete).await.map(drop)
+            let rolled_up = self.roll_up(table).await;
+            if oldest(table)?.is_none() {
+                return rolled_up;
+            }
+            let catalog = table.catalog.tables.catalog(&Viewer::site()).await?;
+            let now = catalog.table(&table.namespace, &table.name).await?;
+            if now.row.id != table.row.id {
+                return rolled_up;
+            }
+            if rolled_up.is_err() && waits(&now) {
+                tracing::error!(
+                    table = now.called(),
+                    "retention waits for a roll-up that fails; VACUUM of the table says why"
+                );
+            }
+            // As its owner: by now the name may mean another's.
+            let session = self.session_within(&now.row.owner)?;
+            if let Some(expired) = rollup::expired(&session, &now).await? {
+                let (schema, name) = (quoted(&now.namespace), quoted(&now.name));
+                session.query(format!("DELETE FROM {schema}.{name} WHERE {expired}")).await?;
+            }
+            rolled_up?;
+            // They go by the state without those rows.
+            self.roll_up(table).await
         }
         .boxed()
     }

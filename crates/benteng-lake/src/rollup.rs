@@ -10,6 +10,7 @@ mod question; // what a query asks of the rows of one table
 use std::collections::{HashMap, HashSet};
 
 use benteng_identity::Action;
+use benteng_meta::RelationKind;
 use iceberg::spec::{PrimitiveType, Schema};
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +19,7 @@ use crate::{Error, Result};
 
 pub(crate) use answer::{Answer, within};
 pub(crate) use known::{Rollup, Span, known};
+pub(crate) use make::expired;
 
 /// Options of a table, and the properties that keep them: how long the buckets are, which columns tell them apart, and
 /// of which numbers percentiles are kept.
@@ -73,6 +75,15 @@ impl Period {
             Period::Minute => "1m",
         };
         format!("{table}_{end}")
+    }
+
+    /// The same, of one that may have had to step aside.
+    fn name_with(self, table: &str, aside: Option<u64>) -> String {
+        let plain = self.name(table);
+        match aside {
+            Some(number) => format!("{plain}_{number:08x}"),
+            None => plain,
+        }
     }
 }
 
@@ -250,11 +261,14 @@ struct State {
     rollup: uuid::Uuid,
     /// The state of the roll-up that has them.
     made: Option<i64>,
-    /// Microseconds since 1970: rows or buckets from before may be gone.
+    /// Microseconds since 1970: rows or buckets from before may be gone. Retention deletes no later rows.
     from: i64,
     tags: Vec<String>,
     #[serde(default)]
     sketched: Vec<String>,
+    /// What its name ends with, as another user had taken the plain one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    aside: Option<u64>,
 }
 
 impl State {
@@ -268,6 +282,34 @@ impl State {
     fn names(&self, rollup: &Table) -> bool {
         self.rollup == rollup.metadata.uuid()
     }
+
+    /// The roll-up that it names, if that is there and the user may read it.
+    async fn find(&self, table: &Table, period: Period) -> Result<Option<Table>> {
+        let name = period.name_with(&table.name, self.aside);
+        if table.catalog.relation(&table.namespace, &name)?.is_none_or(|row| row.kind != RelationKind::Table)
+        {
+            return Ok(None);
+        }
+        let rollup = table.catalog.table(&table.namespace, &name).await?;
+        Ok(self.names(&rollup).then_some(rollup))
+    }
+}
+
+/// The roll-ups that a table has, or had asked for.
+pub(crate) async fn of(table: &Table) -> Result<Vec<Table>> {
+    let mut all = Vec::new();
+    for period in Period::ALL {
+        if let Some(state) = State::of(table, period) {
+            all.extend(state.find(table, period).await?);
+        }
+    }
+    Ok(all)
+}
+
+/// From when on the roll-ups of a table still need its rows, in microseconds since 1970; `None`: it asks for none.
+pub(crate) fn needed_from(table: &Table) -> Option<i64> {
+    let Ok(periods) = periods(table.metadata.properties()) else { return Some(i64::MIN) };
+    periods.into_iter().map(|period| State::of(table, period).map_or(i64::MIN, |state| state.from)).min()
 }
 
 /// Whether a table's owner may write the roll-up anyway. Clients write properties and uuids as they please, but no owners.

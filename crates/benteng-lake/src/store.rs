@@ -3,10 +3,10 @@
 
 use std::fmt;
 use std::ops::Range;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use benteng_identity::{Action, Principal, Resource, authorize};
+use benteng_identity::{Action, Principal, Resource, SITE, authorize};
 use benteng_meta::query::Listed;
 use benteng_meta::{ETag, Match, ObjectRow, Rejection, Role};
 use benteng_objects::{AskedRange, Bucket, Got, ListAfter, ListOptions, Objects};
@@ -35,8 +35,8 @@ pub struct Viewer(pub Arc<Principal>);
 impl Viewer {
     /// The site itself, as it acts on everybody's tables.
     pub fn site() -> Viewer {
-        static SITE: LazyLock<Viewer> = LazyLock::new(|| Viewer::named(benteng_identity::SITE, Role::Admin));
-        Viewer::clone(&SITE)
+        let (name, opd) = (SITE.to_owned(), Some(SITE.to_owned()));
+        Viewer(Arc::new(Principal { name, roles: vec![Role::Admin], opd, confirmed: true }))
     }
 
     /// Somebody in whose name the site acts.
@@ -44,9 +44,9 @@ impl Viewer {
         Viewer(Arc::new(Principal { name: name.to_owned(), roles: vec![role], opd: None, confirmed: true }))
     }
 
-    /// Whether it is the site itself, not a user of its name.
+    /// Whether it is the site itself, which is its own agency: an old user of its name logs in without one.
     pub(crate) fn is_site(&self) -> bool {
-        Arc::ptr_eq(&self.0, &Viewer::site().0)
+        self.0.name == SITE && self.0.opd.as_deref() == Some(SITE)
     }
 }
 
@@ -347,6 +347,12 @@ mod tests {
         assert_eq!(range(Some(GetRange::Offset(7))).expect("range"), Some(AskedRange::From(7)));
         assert_eq!(range(Some(GetRange::Suffix(8))).expect("range"), Some(AskedRange::Last(8)));
         assert!(range(Some(GetRange::Bounded(5..5))).is_err());
+    }
+
+    #[test]
+    fn a_copy_of_the_site_is_the_site_and_a_namesake_is_not() {
+        assert!(Viewer(Arc::new(Principal::clone(&Viewer::site().0))).is_site());
+        assert!(!Viewer::named(SITE, Role::Admin).is_site());
     }
 
     #[test]

@@ -6,9 +6,10 @@
 //!
 //! `iceberg` does metadata only; no Arrow type of its leaves that crate (`types`).
 
+pub(crate) mod avro; // manifests, before the library reads them
 mod by_id; // columns by their ids
 mod by_range; // groups that no two files share
-mod cache; // what was read of files that never change
+pub(crate) mod cache; // what was read of files that never change
 mod catalog; // tables as one statement sees them
 mod clean; // files that nothing names
 mod cluster; // rows partition by partition
@@ -28,6 +29,7 @@ mod named_files; // what a table's metadata names
 mod names; // names in a statement
 mod partition; // rows to partitions
 mod past; // tables as they were
+mod paths; // names of nested fields, before the library joins them
 mod produce; // new snapshots
 mod provider; // a table for DataFusion
 mod prune; // files that a query need not open
@@ -35,6 +37,7 @@ mod ranges; // what groups lie between
 mod reader; // data files by the id of their bytes
 mod rebase; // appends of other engines, from an older state
 mod register; // tables whose files are there already
+mod room; // memory for what a table lists
 mod sorted; // the order of rows within files
 mod spaces; // namespaces
 mod stage; // tables that other engines create, and where
@@ -58,6 +61,8 @@ pub(crate) use implied::Implied;
 pub(crate) use names::{IN_FILES, Moment, check_name, namespace};
 pub(crate) use past::{Past, split as split_past};
 pub use past::{TIMESTAMP_AS_OF, VERSION_AS_OF};
+pub(crate) use paths::schema_of;
+pub use paths::weigh_paths;
 pub(crate) use provider::{IcebergTable, PLACE, write_rows};
 pub(crate) use sorted::Sorted;
 pub use types::{SHOWN_AS, uuid_of};

@@ -102,9 +102,8 @@ impl Lake {
             return Ok(Some(table.row));
         }
         let forgets = table.metadata.properties().contains_key(retain::PROPERTY);
-        self.forget(&table).await?;
         // Before the rows are packed: then it is plain which have come.
-        let rolled_up = self.roll_up(&table).await;
+        let rolled_up = self.roll_up_and_forget(&table).await;
         let (own, space, called) = (session.clone(), namespace.to_owned(), name.to_owned());
         let packed = self.runtime().run(async move {
             let state = own.context().state();

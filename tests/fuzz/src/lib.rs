@@ -37,6 +37,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("journal_files", files::journal),
     ("keys_sealed", benteng_keys::fuzz::sealed),
     ("keys_stored", benteng_keys::fuzz::keys_as_stored),
+    ("lake_avro", benteng_lake::fuzz::avro),
     ("lake_footer", benteng_lake::fuzz::footer),
     ("meta_answer", benteng_meta::fuzz::answer),
     ("meta_apply", benteng_meta::fuzz::apply),

@@ -87,6 +87,7 @@ targets! {
     journal_files,
     keys_sealed,
     keys_stored,
+    lake_avro,
     lake_footer,
     meta_answer,
     meta_apply,

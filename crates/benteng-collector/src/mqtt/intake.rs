@@ -178,7 +178,7 @@ fn is_final(error: &Error) -> bool {
             Lake::BadArgument(_) | Lake::BadValue(_) | Lake::NotSupported { .. } | Lake::TooComplex { .. }
         ),
         // Of several requests together: it is not known whose fault it is.
-        Error::Busy | Error::Shared(_) | Error::Objects(_) => false,
+        Error::Busy | Error::Shared(_) | Error::Objects(_) | Error::Reader(_) => false,
     }
 }
 

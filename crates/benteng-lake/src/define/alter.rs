@@ -10,12 +10,12 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
-use iceberg::spec::{NestedField, NestedFieldRef, PrimitiveType, Schema, Type};
+use iceberg::spec::{NestedField, NestedFieldRef, PrimitiveType, Type};
 use iceberg::{TableRequirement, TableUpdate};
 
 use super::layout::{self, Layout};
 use super::{Definer, folded, parts};
-use crate::tables::to_iceberg;
+use crate::tables::{schema_of, to_iceberg};
 use crate::{Error, Result};
 use benteng_identity::Action;
 use benteng_meta::LakeRejection;
@@ -65,7 +65,7 @@ pub(super) async fn table(definer: &Definer<'_>, change: AlterTable) -> Result<(
     ];
     let (mut schema, mut updates) = (Arc::clone(metadata.current_schema()), Vec::new());
     if altered {
-        let next = Schema::builder().with_fields(columns.fields).build()?;
+        let next = schema_of(columns.fields)?;
         schema = Arc::new(next.clone());
         updates.extend([
             TableUpdate::AddSchema { schema: next },

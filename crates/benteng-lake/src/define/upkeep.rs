@@ -36,8 +36,7 @@ pub(super) async fn vacuum(definer: &Definer<'_>, of: VacuumStatement) -> Result
     for name in names {
         let table = definer.catalog.table(&name.namespace, &name.name).await?;
         let lake = definer.session.lake();
-        lake.forget(&table).await?;
-        lake.roll_up(&table).await?;
+        lake.roll_up_and_forget(&table).await?;
         if full {
             compact(definer, &name, Which::All).await?;
         }

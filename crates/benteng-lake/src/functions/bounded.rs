@@ -1,7 +1,7 @@
 //! The engine's functions that take as much memory or stack as an argument says. No pool counts that, and an allocation
 //! that fails ends the node: they are refused beforehand (I7).
 //!
-//! Not here: what is large by many steps or rows, each within the bound; see `docs/sql.md`, "Bounds".
+//! Not here: what is large by many steps or rows, each within the bound (`copies`).
 
 pub(crate) mod arrays; // `bigint[n]`
 mod growth; // how much a call would make
@@ -24,7 +24,7 @@ use datafusion::scalar::ScalarValue;
 use crate::Error;
 
 /// Bytes that one call may make for one batch of rows.
-const MADE_MAX: usize = 256 << 20;
+pub(crate) const MADE_MAX: usize = 256 << 20;
 /// Opening brackets in the name of a type. All count: a closing one may stand in quotes.
 const BRACKETS_MAX: usize = 64;
 const CENTROIDS_MAX: u64 = 100_000;

@@ -65,7 +65,7 @@ impl Rollup {
         let Some(state) = State::of(table, period).filter(|_| !table.own) else { return Ok(None) };
         // Who may read the rows may know what they add up to.
         let site = Catalog { viewer: Viewer::site(), ..table.catalog.clone() };
-        let name = period.name(&table.name);
+        let name = period.name_with(&table.name, state.aside);
         let same = state.schema == table.metadata.current_schema_id();
         if !same || site.relation(&table.namespace, &name)?.is_none() {
             return Ok(None);
@@ -164,9 +164,10 @@ async fn changed(table: &Table, since: Option<i64>) -> Result<Option<Vec<Span>>>
     let (old, new) = (names(&before), names(&after));
     // Files that stand in manifests of one side only; those of both cancel out.
     let mut moved: HashMap<String, DataFile> = HashMap::new();
+    let room = table.room();
     let sides = before.iter().filter(|m| !new.contains(&m.manifest_path));
     for manifest in sides.chain(after.iter().filter(|m| !old.contains(&m.manifest_path))) {
-        let entries = table.entries(manifest).await?;
+        let entries = table.entries_within(manifest, &room).await?;
         for entry in entries.iter().filter(|entry| entry.is_alive()) {
             let file = &entry.data_file;
             if moved.remove(file.file_path()).is_none() {

@@ -1,15 +1,19 @@
 //! Buckets are made from the rows in files, and made anew where rows have come or gone. The table says from which
 //! of its snapshots they are, in the same commit (I3). Buckets stay whose rows the table keeps no longer.
 
+use std::collections::HashMap;
+
 use arrow::array::AsArray;
-use arrow::datatypes::TimestampMicrosecondType;
+use arrow::datatypes::{Int64Type, TimestampMicrosecondType};
+use benteng_host::random_u64;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use iceberg::spec::{PrimitiveType, Schema};
 
 use super::known::{ALWAYS, Span, stale, widened};
 use super::{
-    Columns, PARTS, Period, ROWS, SKETCH, STATE, State, TIME, is_in_reach, part_of, periods, primitive,
+    Columns, PARTS, Period, ROWS, SKETCH, STATE, State, TIME, is_in_reach, needed_from, part_of, periods,
+    primitive,
 };
 use crate::session::{literal, quoted};
 use crate::tables::{IN_FILES, Table, check_name};
@@ -34,6 +38,15 @@ impl Lake {
     }
 }
 
+/// The rows that a table keeps no longer and no roll-up needs, as a condition in SQL; `None`: there are none.
+pub(crate) async fn expired(session: &LakeSession, table: &Table) -> Result<Option<String>> {
+    let Some(needed) = needed_from(table) else {
+        return Ok(retain::oldest(table)?.map(|oldest| format!("{TIME} < {oldest}")));
+    };
+    let end = needed.min(kept_from(session, table).await?);
+    Ok((end > i64::MIN).then(|| within(&[(i64::MIN, end)], table)))
+}
+
 /// Makes one roll-up as its table is. Returns whether there was anything to do.
 async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: Period) -> Result<bool> {
     // Earlier versions took any name.
@@ -46,28 +59,20 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
         return Ok(false);
     }
     let Some(snapshot) = table.metadata.current_snapshot_id() else { return Ok(false) };
-    let (schema, called) = (table.metadata.current_schema(), period.name(name));
+    let (schema, old) = (table.metadata.current_schema(), State::of(&table, period));
     let columns = Columns::asked(schema, table.metadata.properties())?;
-    let (sql_name, old) = (format!("{}.{}", quoted(namespace), quoted(&called)), State::of(&table, period));
-    let (mut from, mut spans) = (kept_from(session, &table).await?, None);
-    if catalog.relation(namespace, &called)?.is_some() {
-        let rollup = catalog.table(namespace, &called).await?;
-        let Some(old) = old.as_ref().filter(|old| old.names(&rollup)) else {
-            let why =
-                format!("{} is no roll-up of {}: rename it or drop it", rollup.called(), table.called());
-            return Err(Error::BadArgument(why));
-        };
-        if !is_in_reach(&table, &rollup)? {
-            return Err(Error::BadArgument(format!(
-                "{} has another owner than {}, and is not kept up to date; it may hold what the table keeps no \
-                 longer: have its owner or an administrator register the table",
-                rollup.called(),
-                table.called()
-            )));
-        }
-        from = from.max(old.from).max(kept_from(session, &rollup).await?);
+    let (rollup, aside) = place(&table, old.as_ref(), period).await?;
+    let called = period.name_with(name, aside);
+    let sql_name = format!("{}.{}", quoted(namespace), quoted(&called));
+    // Rows beyond the retention count as well: they have waited for this.
+    let (kept, mut from, mut spans) = (kept_from(session, &table).await?, i64::MIN, None);
+    if let (Some(rollup), Some(old)) = (&rollup, &old) {
+        from = old.from.max(kept_from(session, rollup).await?);
         if has_grown(&table, old, &columns) {
-            spans = stale(&table, &rollup, old).await?;
+            spans = stale(&table, rollup, old).await?;
+        }
+        if from < kept && spans.as_ref().is_none_or(|spans| spans.iter().any(|span| span.0 < kept)) {
+            from = whole_from(session, &table, rollup, (from, kept)).await?;
         }
         let same = old.tags == columns.tags && old.sketched == columns.sketched;
         if !same || old.schema != table.metadata.current_schema_id() {
@@ -87,8 +92,7 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
     }
     spans.retain(|(from, to)| from < to);
     if !spans.is_empty() {
-        let zoned = primitive(schema, TIME) == Some(&PrimitiveType::Timestamptz);
-        let within = within(&spans, zoned);
+        let within = within(&spans, &table);
         session.query(format!("DELETE FROM {sql_name} WHERE {within}")).await?;
         session.query(filled(&sql_name, &table, &columns, period, &within)).await?;
     }
@@ -99,11 +103,12 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
         schema: table.metadata.current_schema_id(),
         rollup: rollup.metadata.uuid(),
         made: rollup.metadata.current_snapshot_id(),
-        from,
+        from: from.max(kept),
         tags: columns.tags,
         sketched: columns.sketched,
+        aside,
     };
-    if old.is_some_and(|old| State { from, ..old } == next) {
+    if old.as_ref() == Some(&next) {
         return Ok(false);
     }
     let state = serde_json::to_string(&next).map_err(|e| Error::BadMetadata(e.to_string()))?;
@@ -111,6 +116,67 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
     let set = format!("ALTER TABLE {}.{table} SET (\"{}\" = {state})", quoted(namespace), period.name(STATE));
     session.query(set).await?;
     Ok(true)
+}
+
+/// A table's roll-up if it is there, and what its name ends with. Errors: `BadArgument`.
+async fn place(table: &Table, old: Option<&State>, period: Period) -> Result<(Option<Table>, Option<u64>)> {
+    if let Some(old) = old
+        && let Some(rollup) = old.find(table, period).await?
+    {
+        if !is_in_reach(table, &rollup)? {
+            return Err(Error::BadArgument(format!(
+                "{} has another owner than {}, and is not kept up to date; it may hold what the table keeps no \
+                 longer: have its owner or an administrator register the table",
+                rollup.called(),
+                table.called()
+            )));
+        }
+        return Ok((Some(rollup), old.aside));
+    }
+    match table.catalog.relation(&table.namespace, &period.name(&table.name))? {
+        None => Ok((None, None)),
+        // Retention waits for the roll-up: nobody holds back another's by taking a name.
+        Some(row) if row.owner != table.row.owner => {
+            Ok((None, Some(random_u64(&*table.catalog.tables.0.host.random) >> 32)))
+        }
+        Some(_) => {
+            let called = table.called();
+            let why = format!("{} is no roll-up of {called}: rename it or drop it", period.name(&called));
+            Err(Error::BadArgument(why))
+        }
+    }
+}
+
+/// From when on, within a span beyond its retention, a table has the rows that its buckets count. Some may have gone while
+/// it asked for no roll-up, or under an earlier version: their buckets are all that is left of them.
+async fn whole_from(session: &LakeSession, table: &Table, rollup: &Table, span: Span) -> Result<i64> {
+    let rows = by_day(session, table, "count(*)", span).await?;
+    let counted = by_day(session, rollup, &format!("sum({})", quoted(ROWS)), span).await?;
+    let gone = counted.into_iter().filter(|(day, count)| rows.get(day).is_none_or(|rows| rows < count));
+    let end = gone.map(|(day, _)| day.saturating_add(Period::Day.micros())).fold(span.0, i64::max);
+    Ok(end.min(span.1))
+}
+
+/// A count of what stands in the files of a table, by the first moment of each day.
+async fn by_day(session: &LakeSession, table: &Table, count: &str, span: Span) -> Result<HashMap<i64, i64>> {
+    let day = format!("arrow_cast(date_bin(INTERVAL '1 day', {TIME}), 'Timestamp(Microsecond, None)')");
+    let from = format!("{}.{}", quoted(&table.namespace), quoted(&format!("{}{IN_FILES}", table.name)));
+    let sql = format!(
+        "SELECT {day} AS d, CAST({count} AS BIGINT) AS n FROM {from} WHERE {} GROUP BY 1",
+        within(&[span], table)
+    );
+    let mut out = HashMap::new();
+    for batch in session.query(sql).await? {
+        let days = batch.column(0).as_primitive_opt::<TimestampMicrosecondType>();
+        let (Some(days), Some(counts)) = (days, batch.column(1).as_primitive_opt::<Int64Type>()) else {
+            return Err(Error::BadArgument(format!(
+                "the rows of {} cannot be counted by day",
+                table.called()
+            )));
+        };
+        out.extend(days.iter().zip(counts).filter_map(|(day, count)| day.zip(count)));
+    }
+    Ok(out)
 }
 
 /// From when on a table has all its rows.
@@ -178,7 +244,8 @@ fn filled(rollup: &str, table: &Table, columns: &Columns, period: Period, within
 }
 
 /// Whether a time lies within one of some spans, in SQL.
-fn within(spans: &[Span], zoned: bool) -> String {
+fn within(spans: &[Span], table: &Table) -> String {
+    let zoned = primitive(table.metadata.current_schema(), TIME) == Some(&PrimitiveType::Timestamptz);
     let zone = if zoned { "Some(\"UTC\")" } else { "None" };
     let at = |micros: i64| format!("arrow_cast({micros}, 'Timestamp(Microsecond, {zone})')");
     let span = |(from, to): &Span| match (*from, *to) {

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use arrow::array::{ArrayRef, Int64Array, RecordBatch, TimestampMillisecondArray};
+use arrow::array::{ArrayRef, BooleanArray, Int64Array, RecordBatch, TimestampMillisecondArray};
 use arrow::compute::cast;
 use arrow::datatypes::{DataType, SchemaRef};
 use async_trait::async_trait;
@@ -19,6 +19,7 @@ use futures::{StreamExt, TryStreamExt};
 use super::scan::{Scanned, Source, asked};
 use super::table::{TIME, described, texts, times};
 use super::under_way::{Kind, UnderWay};
+use crate::retain;
 use crate::tables::{Catalog, Table};
 
 pub(super) const TABLES: &str = "tables";
@@ -45,6 +46,7 @@ pub(super) fn columns() -> SchemaRef {
         ("created", TIME, false, "when it was created"),
         ("changed", TIME, false, "when it was changed last"),
         ("location", DataType::Utf8, false, "where its files are"),
+        ("retention_waits", DataType::Boolean, false, "whether old rows stay until a roll-up has them"),
     ])
 }
 
@@ -188,6 +190,7 @@ fn batch(columns: &SchemaRef, tables: &[Table]) -> Result<RecordBatch> {
         times(tables.iter().map(|table| table.row.created)),
         cast(&changed, columns.field_with_name("changed")?.data_type())?,
         texts(tables.iter().map(|table| format!("s3://{}/{}", table.row.bucket, table.row.location.prefix))),
+        Arc::new(BooleanArray::from(tables.iter().map(retain::waits).collect::<Vec<_>>())),
     ];
     Ok(RecordBatch::try_new(Arc::clone(columns), rows)?)
 }

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 use std::io::Read;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use arrow::array::RecordBatch;
@@ -14,10 +15,15 @@ use iceberg::spec::{FormatVersion, Manifest, ManifestEntry, ManifestFile, Manife
 use parquet::file::metadata::ParquetMetaData;
 use roaring::RoaringTreemap;
 
+use super::avro::{self, Content};
+use super::paths::weigh_paths;
+use super::room::Room;
 use crate::{Error, Result};
 
 /// The longest metadata file or manifest that is read.
 const FILE_MAX: u64 = 512 << 20;
+/// Values and keys of a metadata file: each takes some 64 bytes while it is read. A snapshot has about fifty.
+const VALUES_MAX: usize = 8 << 20;
 
 /// A file as it was understood.
 #[derive(Clone)]
@@ -54,8 +60,13 @@ impl Cache {
         Cache(moka::sync::Cache::builder().max_capacity(bytes).weigher(weigh).build())
     }
 
-    fn keep(&self, file: &File, times: u64, kept: Kept) {
-        let weight = u32::try_from(file.size().saturating_mul(times)).unwrap_or(u32::MAX);
+    /// As much as all queries have, of which the cache gets a quarter.
+    pub(crate) fn room(&self) -> Room {
+        Room::new(self.0.policy().max_capacity().unwrap_or_default().saturating_mul(4))
+    }
+
+    fn keep(&self, file: &File, bytes: usize, kept: Kept) {
+        let weight = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.0.insert(alone(file), (weight, kept));
     }
 
@@ -64,11 +75,14 @@ impl Cache {
         if let Some((_, Kept::Metadata(metadata))) = self.0.get(&alone(file)) {
             return Ok(metadata);
         }
-        let bytes = plain(read(file).await?)?;
+        let stored = read(file).await?;
+        let bytes = plain(stored.clone())?;
+        let paths = check_size(&bytes)?;
         let metadata: TableMetadata =
-            serde_json::from_slice(&bytes).map_err(|e| Error::BadMetadata(e.to_string()))?;
+            caught(|| serde_json::from_slice(&bytes))?.map_err(|e| Error::BadMetadata(e.to_string()))?;
         let metadata = Arc::new(metadata);
-        self.keep(file, 4, Kept::Metadata(Arc::clone(&metadata)));
+        let weight = (4 * stored.len()).max(bytes.len() / 2).max(paths);
+        self.keep(file, weight, Kept::Metadata(Arc::clone(&metadata)));
         Ok(metadata)
     }
 
@@ -77,18 +91,27 @@ impl Cache {
         if let Some((_, Kept::List(list))) = self.0.get(&alone(file)) {
             return Ok(list);
         }
-        let list = ManifestList::parse_with_version(&read(file).await?, version)?;
+        let (bytes, weight) = weighed(file, Content::List).await?;
+        let list = caught(|| ManifestList::parse_with_version(&bytes, version))??;
         let list = Arc::new(list.consume_entries().into_iter().collect::<Vec<_>>());
-        self.keep(file, 4, Kept::List(Arc::clone(&list)));
+        self.keep(file, weight, Kept::List(Arc::clone(&list)));
         Ok(list)
     }
 
     /// The entries of a manifest, what they inherit filled in.
-    pub(crate) async fn manifest(&self, file: &File, of: &ManifestFile) -> Result<Arc<Vec<ManifestEntry>>> {
-        if let Some((_, Kept::Manifest(entries))) = self.0.get(&alone(file)) {
+    pub(crate) async fn manifest(
+        &self,
+        file: &File,
+        of: &ManifestFile,
+        room: &Room,
+    ) -> Result<Arc<Vec<ManifestEntry>>> {
+        if let Some((weight, Kept::Manifest(entries))) = self.0.get(&alone(file)) {
+            room.take(weight.into())?;
             return Ok(entries);
         }
-        let (entries, _) = Manifest::parse_avro(&read(file).await?)?.into_parts();
+        let (bytes, weight) = weighed(file, Content::Manifest).await?;
+        room.take(weight as u64)?;
+        let (entries, _) = caught(|| Manifest::parse_avro(&bytes))??.into_parts();
         let inherit = |entry: Arc<ManifestEntry>| {
             let mut entry = Arc::unwrap_or_clone(entry);
             // Source: Iceberg specification, "Sequence Number Inheritance".
@@ -98,7 +121,7 @@ impl Cache {
             entry
         };
         let entries: Arc<Vec<_>> = Arc::new(entries.into_iter().map(inherit).collect());
-        self.keep(file, 12, Kept::Manifest(Arc::clone(&entries)));
+        self.keep(file, weight, Kept::Manifest(Arc::clone(&entries)));
         Ok(entries)
     }
 
@@ -159,6 +182,31 @@ impl Cache {
             u32::try_from(rows.serialized_size() + by.len() * size_of::<BlobId>()).unwrap_or(u32::MAX);
         self.0.insert((file.blob(), by), (weight, Kept::Deleted(Arc::new(rows.clone()))));
     }
+}
+
+/// Whether the metadata of a table can be read within bounds (I7); returns as [`weigh_paths`]. Errors: `BadMetadata`.
+pub(super) fn check_size(json: &[u8]) -> Result<usize> {
+    let mut marks = json.iter().filter(|byte| matches!(**byte, b',' | b':' | b'[' | b'{'));
+    if json.len() as u64 > FILE_MAX || (json.len() > VALUES_MAX && marks.nth(VALUES_MAX).is_some()) {
+        let why = format!("it has more than {VALUES_MAX} values or 512 MiB; expire old snapshots");
+        return Err(Error::BadMetadata(why));
+    }
+    weigh_paths(json)
+}
+
+/// An Avro file that the library may read, and the bytes of memory that it becomes.
+async fn weighed(file: &File, content: Content) -> Result<(Bytes, usize)> {
+    let bytes = read(file).await?;
+    let bad = |why: &str| Error::BadMetadata(format!("a manifest or manifest list {why}; write it anew"));
+    let weight = avro::weigh(&bytes, content).map_err(bad)?;
+    // Its place in the cache takes some, too.
+    Ok((bytes, weight.max(1024)))
+}
+
+/// A library's panic over one table's file would stop the upkeep of all.
+pub(crate) fn caught<T>(parse: impl FnOnce() -> T) -> Result<T> {
+    catch_unwind(AssertUnwindSafe(parse))
+        .map_err(|_| Error::BadMetadata("a file of it is malformed; write it anew".into()))
 }
 
 /// All bytes of a small file.

@@ -15,6 +15,7 @@ use iceberg::spec::{ManifestContentType, ManifestEntry, ManifestFile, TableMetad
 use super::cache::Cache;
 use super::decoded::Chunks;
 use super::jobs::{Jobs, Live};
+use super::room::Room;
 use super::turns::Turns;
 use super::work::{Own, Work};
 use crate::{Error, Result, Viewer};
@@ -253,8 +254,22 @@ impl Table {
 
     /// The living entries of a manifest.
     pub(crate) async fn entries(&self, manifest: &ManifestFile) -> Result<Arc<Vec<ManifestEntry>>> {
+        self.entries_within(manifest, &self.room()).await
+    }
+
+    /// Room for who holds the entries of many manifests at once.
+    pub(crate) fn room(&self) -> Room {
+        self.catalog.tables.0.cache.room()
+    }
+
+    /// As [`Table::entries`]. Errors: `NotSupported`: there is no room for them.
+    pub(crate) async fn entries_within(
+        &self,
+        manifest: &ManifestFile,
+        room: &Room,
+    ) -> Result<Arc<Vec<ManifestEntry>>> {
         let file = self.file(&manifest.manifest_path)?;
-        self.catalog.tables.0.cache.manifest(&file, manifest).await
+        self.catalog.tables.0.cache.manifest(&file, manifest, room).await
     }
 }
 

@@ -19,6 +19,7 @@ use iceberg::spec::{FormatVersion, SortOrder, TableMetadata, TableMetadataBuilde
 use iceberg::{TableRequirement, TableUpdate};
 
 use super::Tables;
+use super::cache::check_size;
 use super::catalog::{Catalog, Table, called, split};
 use super::jobs::Jobs;
 use super::names::check_name;
@@ -146,6 +147,8 @@ impl Tables {
         what: &str,
     ) -> Result<RelationChange> {
         let json = serde_json::to_vec(metadata).map_err(|e| Error::BadMetadata(e.to_string()))?;
+        // What could not be read again could not be mended either.
+        check_size(&json)?;
         let key = self.write_metadata(&table.catalog.jobs, &table.row, json).await?;
         if table.row.version > 0 {
             let before = table.catalog.stored(&table.row).await?;

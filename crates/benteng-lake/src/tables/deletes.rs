@@ -37,6 +37,11 @@ const PATH: i32 = 2_147_483_546;
 const POSITION: i32 = 2_147_483_545;
 /// What stands before and behind the map of a deletion vector. Source: Puffin specification, "deletion-vector-v1".
 const VECTOR: (&[u8], usize, usize) = (&[0xd1, 0xd3, 0x39, 0x64], 4, 4);
+/// Bytes of a deletion vector.
+const VECTOR_MAX: u64 = 64 << 20;
+/// Memory for a deleted row, see [`left`], and for a delete file that holds for a data file.
+const ROW_BYTES: u64 = 16;
+const PAIR_BYTES: u64 = 24;
 
 /// A delete file of a snapshot.
 #[derive(Clone, Debug)]
@@ -73,9 +78,9 @@ impl Files {
 
     /// Those that some of a snapshot's manifests list.
     pub(crate) async fn of_manifests(table: &Table, manifests: &[&ManifestFile]) -> Result<Files> {
-        let mut out = Files::default();
+        let (mut out, room) = (Files::default(), table.room());
         for manifest in manifests {
-            let entries = table.entries(manifest).await?;
+            let entries = table.entries_within(manifest, &room).await?;
             let spec = manifest.partition_spec_id;
             for entry in entries.iter().filter(|entry| entry.is_alive()) {
                 let (file, sequence) = (entry.data_file.clone(), sequence(entry));
@@ -179,18 +184,22 @@ impl Files {
             return Ok(places);
         }
         let cache = &table.catalog.tables.0.cache;
-        let mut asked = Vec::new();
+        let (mut asked, room) = (Vec::new(), table.room());
         for number in numbers {
             let holding = self.holding(number)?;
             if holding.is_empty() {
                 continue;
             }
+            room.take(holding.len() as u64 * PAIR_BYTES)?;
             let data = table.file(self.data[number].file_path())?;
             let by = holding.iter().map(|delete| Ok(table.file(delete.file.file_path())?.blob()));
             let by: Arc<[_]> = by.collect::<Result<Vec<_>>>()?.into();
             let at = i32::try_from(number).map_err(|_| Error::BadMetadata("more than 2³¹ files".into()))?;
             match cache.deleted(&data, &by) {
-                Some(rows) => drop(places.insert(at, RoaringTreemap::clone(&rows))),
+                Some(rows) => {
+                    room.take(rows.len().saturating_mul(ROW_BYTES))?;
+                    places.insert(at, RoaringTreemap::clone(&rows));
+                }
                 None => asked.push(Asked { at, number, data, by, holding }),
             }
         }
@@ -200,6 +209,7 @@ impl Files {
             let mut rows = found.remove(&asked.at).unwrap_or_default();
             // Whoever wrote a delete file may have named places that the file has not: they count for no row.
             rows.remove_range(self.data[asked.number].record_count()..);
+            room.take(rows.len().saturating_mul(ROW_BYTES))?;
             cache.keep_deleted(&asked.data, asked.by, &rows);
             places.insert(asked.at, rows);
         }
@@ -260,7 +270,7 @@ fn names(delete: &DataFile, path: &str) -> Result<bool> {
 /// Rows that are deleted by their places. Each delete file is read once.
 async fn by_place(files: &Files, table: &Table, asked: &[Asked<'_>]) -> Result<Places> {
     let mut places = Places::new();
-    let mut seen = HashSet::new();
+    let (mut seen, room) = (HashSet::new(), table.room());
     for delete in asked.iter().flat_map(|asked| &asked.holding) {
         let vector = delete.file.content_offset().is_some();
         if delete.file.content_type() != DataContentType::PositionDeletes
@@ -276,6 +286,8 @@ async fn by_place(files: &Files, table: &Table, asked: &[Asked<'_>]) -> Result<P
         if vector {
             let rows = deletion_vector(table, &delete.file).await?;
             for at in named.values() {
+                // A few bytes say billions of rows.
+                room.take(rows.len().saturating_mul(ROW_BYTES))?;
                 *places.entry(*at).or_default() |= &rows;
             }
             continue;
@@ -295,6 +307,8 @@ async fn by_place(files: &Files, table: &Table, asked: &[Asked<'_>]) -> Result<P
             for (path, at) in paths.iter().zip(at.iter()) {
                 let (Some(path), Some(Ok(at))) = (path, at.map(u64::try_from)) else { continue };
                 if let Some(file) = named.get(&split(path)?) {
+                    // So far out each may need a map of its own.
+                    room.take(if at > u64::from(u32::MAX) { 16 * ROW_BYTES } else { ROW_BYTES })?;
                     places.entry(*file).or_default().insert(at);
                 }
             }
@@ -316,6 +330,9 @@ async fn deletion_vector(table: &Table, of: &DataFile) -> Result<RoaringTreemap>
     let bad = |why: &str| Error::BadMetadata(format!("the deletion vector in {}: {why}", of.file_path()));
     let place = (of.content_offset().map(u64::try_from), of.content_size_in_bytes().map(u64::try_from));
     let (Some(Ok(from)), Some(Ok(length))) = place else { return Err(bad("it lies nowhere")) };
+    if length > VECTOR_MAX {
+        return Err(bad("it has more than 64 MiB; compact the table with the engine that wrote it"));
+    }
     let file = table.file(of.file_path())?;
     let end =
         from.checked_add(length).filter(|end| *end <= file.size()).ok_or_else(|| bad("it is cut off"))?;

@@ -62,8 +62,12 @@ impl Tables {
             }
             let next = updated(&table, vec![TableUpdate::RemoveSnapshots { snapshot_ids: old.clone() }])?;
             let mut gone = HashSet::new();
-            visit(&table, |id| old.contains(&id), false, &mut |uri| {
-                gone.insert(split(uri)?.1.to_owned());
+            visit(&table, |id| old.contains(&id), &mut |uri| {
+                let (bucket, key) = split(uri)?;
+                // What lies elsewhere is not the table's to give up, whatever a manifest says (L3).
+                if table.may_lie(bucket, key) {
+                    gone.insert(key.to_owned());
+                }
                 Ok(())
             })
             .await?;

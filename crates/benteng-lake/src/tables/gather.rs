@@ -52,7 +52,8 @@ impl Stage<'_> {
         let mut all: Vec<Option<ManifestFile>> = manifests.into_iter().map(Some).collect();
         for group in groups(&sizes) {
             let parts: Vec<ManifestFile> = group.iter().filter_map(|at| all[*at].take()).collect();
-            let reads: Vec<_> = parts.iter().map(|part| table.entries(part)).collect();
+            let room = table.room();
+            let reads: Vec<_> = parts.iter().map(|part| table.entries_within(part, &room)).collect();
             let entries: Vec<_> = futures::stream::iter(reads).buffered(READ_AHEAD).try_collect().await?;
             let living = || entries.iter().flat_map(|part| part.iter()).filter(|entry| entry.is_alive());
             if living().next().is_some() {

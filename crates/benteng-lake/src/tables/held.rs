@@ -135,9 +135,10 @@ impl Table {
             return Ok(names);
         }
         let mut names = HashSet::new();
-        visit(self, |_| true, false, &mut |uri| {
+        visit(self, |_| true, &mut |uri| {
             let (bucket, key) = split(uri)?;
-            if !self.is_own(bucket, key) {
+            // Earlier versions have let a manifest name any file.
+            if !self.is_own(bucket, key) && self.may_lie(bucket, key) {
                 names.insert(key.to_owned());
             }
             Ok(())
@@ -155,7 +156,7 @@ impl Table {
     pub(super) async fn held_as_seen(&self, again: bool) -> Result<Vec<Looked>> {
         let rows = self.catalog.snapshot.rows();
         if again && !self.holds.is_empty() {
-            let there = visit(self, |_| true, false, &mut |uri| is_there(self, uri)).await;
+            let there = visit(self, |_| true, &mut |uri| is_there(self, uri)).await;
             let gone = |e: Error| Error::Conflict { table: self.called(), why: e.to_string() };
             there.map_err(gone)?;
         }

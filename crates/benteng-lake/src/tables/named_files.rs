@@ -15,11 +15,26 @@ use crate::{Error, Result};
 ///
 /// Errors: `BadMetadata`: which file, and why.
 pub(crate) async fn check(table: &Table, next: &TableMetadata) -> Result<()> {
-    let known: HashSet<i64> = table.metadata.snapshots().map(|snapshot| snapshot.snapshot_id()).collect();
+    // Ids prove nothing, neither a snapshot's nor that by which a list says when a manifest came: clients write both.
+    let (mut fresh, mut bases) = (HashSet::new(), HashSet::new());
+    for snapshot in next.snapshots() {
+        let before = table.metadata.snapshot_by_id(snapshot.snapshot_id());
+        if before.is_none_or(|before| before.manifest_list() != snapshot.manifest_list()) {
+            fresh.insert(snapshot.snapshot_id());
+            bases.extend(
+                snapshot.parent_snapshot_id().filter(|id| table.metadata.snapshot_by_id(*id).is_some()),
+            );
+        }
+    }
+    // These were looked at when they came. A list that cannot be read vouches for none, and may be left behind.
+    let mut known = HashSet::new();
+    for base in bases {
+        let list = table.manifests(Some(base)).await.unwrap_or_default();
+        known.extend(list.iter().map(|manifest| manifest.manifest_path.clone()));
+    }
     let next = Table { metadata: Arc::new(next.clone()), ..table.clone() };
-    let fresh = |id: i64| !known.contains(&id);
     let held = table.held().await?;
-    visit(&next, fresh, true, &mut |uri| {
+    visit_beyond(&next, |id| fresh.contains(&id), known, &mut |uri| {
         let (bucket, key) = split(uri)?;
         if is_metadata(key) {
             return Err(Error::BadMetadata(format!("{uri} cannot be named: it holds metadata of a table")));
@@ -50,7 +65,7 @@ pub(super) async fn subtract(table: &Table, keys: &mut HashSet<String>) -> Resul
     if keys.iter().all(|key| is_metadata(key)) {
         return Ok(());
     }
-    visit(table, |_| true, false, &mut |uri| {
+    visit(table, |_| true, &mut |uri| {
         forget(keys, uri);
         Ok(())
     })
@@ -69,23 +84,28 @@ fn forget(keys: &mut HashSet<String>, uri: &str) {
 }
 
 /// Shows every file of the snapshots that `wanted` picks: lists, manifests, and what they list. Each manifest is opened
-/// once; `own`: only those that its snapshot has added.
+/// once.
 pub(super) async fn visit(
     table: &Table,
     wanted: impl Fn(i64) -> bool,
-    own: bool,
     file: &mut (dyn FnMut(&str) -> Result<()> + Send),
 ) -> Result<()> {
-    let mut seen = HashSet::new();
+    visit_beyond(table, wanted, HashSet::new(), file).await
+}
+
+/// As [`visit`], but for the manifests that were `seen`.
+async fn visit_beyond(
+    table: &Table,
+    wanted: impl Fn(i64) -> bool,
+    mut seen: HashSet<String>,
+    file: &mut (dyn FnMut(&str) -> Result<()> + Send),
+) -> Result<()> {
     for snapshot in table.metadata.snapshots().filter(|snapshot| wanted(snapshot.snapshot_id())) {
         // What is cached lets nobody else run: a table may have thousands of snapshots.
         yield_now().await;
         file(snapshot.manifest_list())?;
         for manifest in table.manifests(Some(snapshot.snapshot_id())).await?.iter() {
-            // Manifests of earlier snapshots were looked at when those came.
-            if own && manifest.added_snapshot_id != snapshot.snapshot_id()
-                || !seen.insert(manifest.manifest_path.clone())
-            {
+            if !seen.insert(manifest.manifest_path.clone()) {
                 continue;
             }
             file(&manifest.manifest_path)?;

@@ -40,13 +40,21 @@ impl Tables {
         if parent == now || !is_ancestor(&table, parent) {
             return Ok(None);
         }
-        let (_, key) = split(made.manifest_list())?;
+        let (bucket, key) = split(made.manifest_list())?;
+        // It is removed afterwards.
+        if !table.is_own(bucket, key) {
+            return Ok(None);
+        }
         let left = (table.row.location.bucket, key.to_owned());
         let list = table.file(made.manifest_list())?;
         let list = self.0.cache.list(&list, table.metadata.format_version()).await?;
         let own = list.iter().filter(|manifest| manifest.added_snapshot_id == made.snapshot_id());
         let own: Vec<ManifestFile> = own.cloned().collect();
-        if own.is_empty() || !own.iter().all(adds_only) {
+        // They may be merged into one that the client can read, before the commit's check has seen them (L3).
+        let is_own = |one: &ManifestFile| {
+            split(&one.manifest_path).is_ok_and(|(bucket, key)| table.is_own(bucket, key))
+        };
+        if own.is_empty() || !own.iter().all(adds_only) || !own.iter().all(is_own) {
             return Ok(None);
         }
         let snapshot = self.appended(&table, made, own).await?;

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
-use benteng_identity::{Action, Resource, SITE_SCHEMAS, authorize};
+use benteng_identity::{Action, Denied, Resource, SITE_SCHEMAS, authorize};
 use benteng_meta::ids::Oid;
-use benteng_meta::{Command, LakeRejection, NamespaceRow, apply};
+use benteng_meta::{Command, LakeRejection, NamespaceRow, Role, UserRow, apply, key, query};
 
 use super::Tables;
 use super::catalog::{Catalog, PUBLIC, SYSTEM};
@@ -21,7 +21,7 @@ impl Tables {
         name: &str,
         properties: HashMap<String, String>,
     ) -> Result<()> {
-        let owner = founder(viewer, name)?;
+        let owner = founder(&self.catalog(viewer).await?, name)?;
         let properties = properties.into_iter().collect();
         self.propose(Command::CreateNamespace { name: name.to_owned(), owner, properties }).await
     }
@@ -47,7 +47,7 @@ impl Tables {
 
     /// Creates a namespace as part of a transaction. Errors: `Denied`, `Catalog(NamespaceExists)`.
     pub(crate) fn begin_namespace(&self, catalog: &Catalog, name: &str) -> Result<()> {
-        let owner = founder(&catalog.viewer, name)?;
+        let owner = founder(catalog, name)?;
         if catalog.namespace(name)?.is_some() {
             return Err(LakeRejection::NamespaceExists(apply::shown(name)).into());
         }
@@ -89,8 +89,32 @@ impl Tables {
     }
 }
 
+impl Catalog {
+    /// Whether a schema is called as an agency that has users, and this user is none of them nor manages all schemas. A user
+    /// is of the agency that it was created with; a producer also of the one whose name it has.
+    pub fn is_stranger(&self, user: &str, schema: &str) -> Result<bool> {
+        let is_it = |name: &str| name.replace('-', "_").to_ascii_lowercase() == schema;
+        let belongs = |name: &str, row: &UserRow| {
+            row.opd.as_deref().is_some_and(is_it) || (row.roles.contains(&Role::Produsen) && is_it(name))
+        };
+        let rows = self.snapshot.rows();
+        let own: Option<UserRow> = query::get(rows, &key::user(user))?;
+        if own.is_none_or(|row| is_it(user) || belongs(user, &row))
+            || self.may_on_all(user, Action::ManageSchema)?
+        {
+            return Ok(false);
+        }
+        let start = key::table(key::Table::User).len();
+        let users = query::all::<UserRow>(rows, key::Table::User)?;
+        Ok(users
+            .iter()
+            .any(|(key, row)| belongs(&String::from_utf8_lossy(key.get(start..).unwrap_or_default()), row)))
+    }
+}
+
 /// Who is to own a new namespace. Errors: `Denied`, `Catalog(NamespaceExists)`.
-fn founder(viewer: &Viewer, name: &str) -> Result<String> {
+fn founder(catalog: &Catalog, name: &str) -> Result<String> {
+    let viewer = &catalog.viewer;
     authorize(&viewer.0, Action::ManageSchema, Resource::Site)?;
     if FIXED.contains(&name) {
         return Err(LakeRejection::NamespaceExists(name.to_owned()).into());
@@ -99,6 +123,12 @@ fn founder(viewer: &Viewer, name: &str) -> Result<String> {
         // Nobody's: it takes a role that has all of it anyway.
         authorize(&viewer.0, Action::ManageSchema, Resource::Schema { name, owner: "" })?;
         return Ok(String::new());
+    }
+    if name != PUBLIC && catalog.namespace(name)?.is_none() && catalog.is_stranger(&viewer.0.name, name)? {
+        let resource = format!("schema {name:?}, which has the name of another agency");
+        return Err(
+            Denied { principal: viewer.0.name.clone(), action: Action::ManageSchema, resource }.into()
+        );
     }
     // Nobody owns the schema that is everybody's.
     Ok(if name == PUBLIC { String::new() } else { viewer.0.name.clone() })

@@ -158,7 +158,7 @@ pub(crate) fn to_iceberg(schema: &Schema) -> Result<iceberg::spec::Schema> {
             *Arc::make_mut(field).field_type = Type::Primitive(PrimitiveType::Uuid);
         }
     }
-    Ok(iceberg::spec::Schema::builder().with_fields(fields).build()?)
+    super::schema_of(fields)
 }
 
 /// Columns are numbered before what is within them, as a new table numbers them: a property may name them by these ids.

@@ -12,6 +12,7 @@ use iceberg::spec::{
 use super::Tables;
 use super::cache::gather;
 use super::catalog::{Catalog, called};
+use super::paths::weigh_paths;
 use crate::{Error, Result, Viewer};
 
 /// What this site's own SQL is called beside that of others.
@@ -79,6 +80,7 @@ impl Catalog {
             return Err(Error::BadMetadata(format!("the metadata of a view has {} bytes", file.size())));
         }
         let bytes = gather(file.read(0..file.size()).await?).await?;
+        weigh_paths(&bytes)?;
         let metadata = serde_json::from_slice(&bytes).map_err(|e| Error::BadMetadata(e.to_string()))?;
         Ok(View { namespace: namespace.to_owned(), name: name.to_owned(), row, metadata })
     }
@@ -166,6 +168,7 @@ impl Tables {
     /// Stores the metadata of a view. Returns it as it is once the transaction is committed.
     async fn keep_view(&self, catalog: &Catalog, view: View, what: &str) -> Result<View> {
         let json = serde_json::to_vec(&view.metadata).map_err(|e| Error::BadMetadata(e.to_string()))?;
+        weigh_paths(&json)?;
         let metadata = self.write_metadata(&catalog.jobs, &view.row, json).await?;
         let next = Head { metadata: metadata.clone(), snapshot: None, what: what.to_owned() };
         catalog.work.keep_view((&view.namespace, &view.name), &view.row, next);
