@@ -30,11 +30,11 @@ def run(*words, check=True):
 
 
 @pytest.fixture
-def image(tmp_path):
-    """A file that holds an empty ext4 file system."""
+def image(request, tmp_path):
+    """A file that holds an empty ext4 file system, of as many bytes as its parameter says."""
     image = tmp_path / "image"
     try:
-        run("mkfs.ext4", "-q", "-F", "-b", BLOCK, image, SIZE // BLOCK)
+        run("mkfs.ext4", "-q", "-F", "-b", BLOCK, image, getattr(request, "param", SIZE) // BLOCK)
     except OSError as error:
         pytest.skip(f"file systems cannot be made here: {error}")
     return image
@@ -258,6 +258,8 @@ def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, req
         assert third.s3().get_object(Bucket="arsip", Key="akta")["Body"].read() == body
 
 
+# With the room that the node asks for: the state, and 512 MiB.
+@pytest.mark.parametrize("image", [SIZE + (512 << 20)], indirect=True)
 def test_o6_a_snapshot_that_does_not_fit_waits_for_room(binary, tmp_path, place):
     with Site(binary, tmp_path) as site:
         first = site.found()
