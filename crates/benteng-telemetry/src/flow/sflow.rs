@@ -108,7 +108,7 @@ fn flow_sample(agent: &Agent, mut rest: &[u8], expanded: bool, batch: &mut Batch
         domain: Some(agent.domain.into()),
         format: Some("sflow"),
         vlan: flow.vlan.or(vlan.map(i64::from)),
-        bytes: Some(i64::from(length) * i64::from(rate)),
+        bytes: Some(i64::from(length).saturating_mul(rate.into())),
         packets: Some(rate.into()),
         bytes_raw: Some(length.into()),
         packets_raw: Some(1),
