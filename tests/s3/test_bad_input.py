@@ -423,6 +423,15 @@ def test_bad_xml(raw, untouched):
     says(answer, 400, "MalformedXML")
 
 
+def test_a_key_may_be_named_by_references(raw, client, bucket):
+    for key in ["\U0001F389\u00fc", "a\U00010000<", "&#x1F389;", "\U0001F389"]:
+        client.put_object(Bucket=bucket, Key=key, Body=b"")
+    named = [b"&#x1F389;&#252;", b"a&#65536;&#60;", b"&#38;#x1F389;"]
+    body = b"<Delete>%s</Delete>" % b"".join(b"<Object><Key>%s</Key></Object>" % key for key in named)
+    assert delete_many(raw, bucket, body).status == 200
+    assert [line["Key"] for line in client.list_objects_v2(Bucket=bucket)["Contents"]] == ["\U0001F389"]
+
+
 def test_delete_objects_needs_a_sum(raw, client, bucket):
     """Pain: DeleteObjects wants Content-MD5, which today's SDKs do not send: any sum will do, none will not."""
     body = b"<Delete><Object><Key>k</Key></Object></Delete>"

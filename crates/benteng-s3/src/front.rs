@@ -236,7 +236,7 @@ impl Front {
             let message = "Missing required header for this request: Content-MD5 OR x-amz-checksum-*";
             return Err(fault(S3ErrorCode::InvalidRequest, message));
         }
-        Ok((Bytes::from(body), permit))
+        Ok((Bytes::from(xml::spelled_out(body)), permit))
     }
 
     /// Puts request id, length and record on an answer.

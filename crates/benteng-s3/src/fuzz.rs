@@ -143,7 +143,15 @@ pub fn documents(bytes: &[u8]) {
     if let Some((_, at)) = foreign {
         assert!(at < bytes.len());
     }
-    if let Some(delete) = read::<Delete>(bytes)
+    let spelled = read::<Delete>(&xml::spelled_out(bytes.to_vec()));
+    if let Some(delete) = read::<Delete>(bytes) {
+        assert_eq!(
+            spelled.as_ref(),
+            Some(&delete),
+            "I8: other keys are named once references are spelled out"
+        );
+    }
+    if let Some(delete) = spelled
         && foreign.is_none()
     {
         for object in delete.objects {

@@ -1,6 +1,8 @@
 //! What XML 1.0 can carry. Keys may hold any character, its documents may not: neither as they
 //! are nor as references, and clients read a document that holds one as a broken answer.
 
+use std::ops::Range;
+
 use s3s::{S3ErrorCode, S3Result};
 
 use crate::fault::fault;
@@ -52,7 +54,28 @@ pub(crate) fn foreign(body: &[u8]) -> Option<(u32, usize)> {
         Err(e) => return body.get(e.valid_up_to()).map(|byte| (u32::from(*byte), e.valid_up_to())),
     };
     let plain = text.char_indices().find(|(_, c)| !carries(*c)).map(|(at, c)| (u32::from(c), at));
-    let references = text.match_indices("&#").filter_map(|(at, _)| {
+    let referred = references(text).find(|(code, _)| !char::from_u32(*code).is_some_and(carries));
+    plain.into_iter().chain(referred.map(|(code, at)| (code, at.start))).min_by_key(|(_, at)| *at)
+}
+
+/// The document with characters beyond U+FFFF in place of references to them, most of which s3s refuses.
+/// For documents without CDATA ([`check_markup`]).
+pub(crate) fn spelled_out(body: Vec<u8>) -> Vec<u8> {
+    let Ok(text) = std::str::from_utf8(&body) else { return body };
+    let (mut out, mut plain) = (String::new(), 0);
+    for (code, at) in references(text) {
+        if let Some(character @ '\u{10000}'..) = char::from_u32(code) {
+            out.push_str(&text[plain..at.start]);
+            out.push(character);
+            plain = at.end;
+        }
+    }
+    if plain == 0 { body } else { (out + &text[plain..]).into_bytes() }
+}
+
+/// The character references in a text: the number in each, and its bytes.
+fn references(text: &str) -> impl Iterator<Item = (u32, Range<usize>)> {
+    text.match_indices("&#").filter_map(move |(at, _)| {
         let rest = text.get(at + 2..)?;
         let (digits, radix) = rest.strip_prefix('x').map_or((rest, 10), |hex| (hex, 16));
         // Only as far as the digits go: a body of millions of `&#` is still read once.
@@ -60,9 +83,8 @@ pub(crate) fn foreign(body: &[u8]) -> Option<(u32, usize)> {
         let number = digits.get(..end).filter(|_| digits[end..].starts_with(';'))?;
         // What is no number is for the parser to refuse.
         let code = u32::from_str_radix(number, radix).ok()?;
-        (!char::from_u32(code).is_some_and(carries)).then_some((code, at))
-    });
-    plain.into_iter().chain(references).min_by_key(|(_, at)| *at)
+        Some((code, at..text.len() - digits.len() + end + 1))
+    })
 }
 
 #[cfg(test)]

@@ -28,8 +28,9 @@ impl Lines {
         }
         // Writing into memory does not fail.
         let _ = write!(self.0, "<ETag>\"{}\"</ETag>", row.etag);
-        self.element("Key", key);
-        self.raw("<LastModified>");
+        self.raw("<Key>");
+        self.text(key);
+        self.raw("</Key><LastModified>");
         self.time(row.modified);
         self.raw("</LastModified>");
         if let Some(owner) = owner {
@@ -62,6 +63,11 @@ impl Lines {
 
     /// Text with what XML would read otherwise, or change, written as references.
     fn text(&mut self, text: &str) {
+        // Most have none. Without a way out in the middle, many bytes are looked at in one step.
+        let is_special = |byte: u8| (byte < b' ') | matches!(byte, b'<' | b'>' | b'&' | b'\'' | b'"');
+        if !text.bytes().fold(false, |found, byte| found | is_special(byte)) {
+            return self.raw(text);
+        }
         let mut plain = 0;
         for (at, byte) in text.bytes().enumerate() {
             let reference = match byte {
@@ -89,24 +95,22 @@ impl Lines {
         let (hour, minute, second, thousandth) = at.to_hms_milli();
         let year = u32::try_from(at.year()).unwrap_or(0);
         let parts = [
-            (year, 4, b'-'),
-            (u8::from(at.month()).into(), 2, b'-'),
-            (at.day().into(), 2, b'T'),
-            (hour.into(), 2, b':'),
-            (minute.into(), 2, b':'),
-            (second.into(), 2, b'.'),
-            (thousandth.into(), 3, b'Z'),
+            (year, 0..4),
+            (u8::from(at.month()).into(), 5..7),
+            (at.day().into(), 8..10),
+            (hour.into(), 11..13),
+            (minute.into(), 14..16),
+            (second.into(), 17..19),
+            (thousandth.into(), 20..23),
         ];
-        for (number, digits, end) in parts {
-            let from = self.0.len();
-            self.0.resize(from + digits, b'0');
-            let mut rest = number;
-            for digit in self.0[from..].iter_mut().rev() {
+        let mut text = *b"0000-00-00T00:00:00.000Z";
+        for (mut rest, digits) in parts {
+            for digit in text[digits].iter_mut().rev() {
                 *digit += u8::try_from(rest % 10).unwrap_or(0);
                 rest /= 10;
             }
-            self.0.push(end);
         }
+        self.0.extend_from_slice(&text);
     }
 }
 
