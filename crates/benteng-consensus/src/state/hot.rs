@@ -20,7 +20,7 @@ const VALUE_MAX: usize = 4 << 10;
 /// A longer list of nodes is not kept.
 const LIST_MAX: usize = 256;
 /// Small rows of things that there are few of.
-const TABLES: [Table; 12] = [
+const TABLES: [Table; 13] = [
     Table::Site,
     Table::Clock,
     Table::Node,
@@ -33,6 +33,7 @@ const TABLES: [Table; 12] = [
     Table::Usage,
     Table::User,
     Table::AccessKey,
+    Table::Locations,
 ];
 
 /// What is kept in memory of one installation's rows.
@@ -57,7 +58,8 @@ struct Kept {
 
 struct Row {
     since: u64,
-    value: Bytes,
+    /// `None`: there is no such row.
+    value: Option<Bytes>,
 }
 
 struct List {
@@ -139,12 +141,12 @@ impl Hot {
         kept.anew = false;
         let since = kept.age;
         for (key, value) in rows {
-            kept.keep(key, Row { since, value });
+            kept.keep(key, Row { since, value: Some(value) });
         }
     }
 
-    /// The row at `key` for a view of this age, if it is kept.
-    pub(super) fn get(&self, age: u64, key: &[u8]) -> Option<Bytes> {
+    /// The row at `key` for a view of this age, or that there is none, if that is kept.
+    pub(super) fn get(&self, age: u64, key: &[u8]) -> Option<Option<Bytes>> {
         if !is_hot(key) {
             return None;
         }
@@ -152,13 +154,16 @@ impl Hot {
     }
 
     /// Keeps what a view of this age has read, if nothing was written since.
-    pub(super) fn put(&self, age: u64, key: &[u8], value: &Bytes) {
-        if !is_hot(key) {
+    pub(super) fn put(&self, age: u64, key: &[u8], value: Option<&Bytes>) {
+        // Each PUT finds that its bucket has no tables. Other rows that are not there have names that strangers choose.
+        let is_worth =
+            if value.is_some() { is_hot(key) } else { key.first() == Some(&(Table::Locations as u8)) };
+        if !is_worth {
             return;
         }
         let mut kept = self.kept();
         if kept.is_now(age) {
-            kept.keep(Bytes::copy_from_slice(key), Row { since: age, value: value.clone() });
+            kept.keep(Bytes::copy_from_slice(key), Row { since: age, value: value.cloned() });
         }
     }
 
@@ -207,7 +212,7 @@ impl Kept {
     }
 
     fn keep(&mut self, key: Bytes, row: Row) {
-        if row.value.len() > VALUE_MAX {
+        if row.value.as_ref().is_some_and(|value| value.len() > VALUE_MAX) {
             return;
         }
         if self.rows.len() >= ROWS_MAX {
@@ -221,7 +226,7 @@ impl Kept {
 mod tests {
     use std::collections::BTreeMap;
 
-    use benteng_meta::ids::NodeId;
+    use benteng_meta::ids::{BucketId, NodeId};
     use benteng_meta::key;
 
     use super::*;
@@ -238,7 +243,7 @@ mod tests {
         let old = hot.age();
         let again = hot.begin(&put(b"one"));
         let between = hot.age();
-        hot.put(between, &key::site(), &Bytes::from_static(b"none or one"));
+        hot.put(between, &key::site(), Some(&Bytes::from_static(b"none or one")));
         hot.end(again);
         let new = hot.age();
         assert_eq!(
@@ -247,7 +252,7 @@ mod tests {
             "a view that was captured meanwhile may have it in it or not"
         );
         assert_eq!(hot.get(old, &key::site()), None, "an older view reads what stood there then");
-        assert_eq!(hot.get(new, &key::site()).as_deref(), Some(&b"one"[..]));
+        assert_eq!(hot.get(new, &key::site()).flatten().as_deref(), Some(&b"one"[..]));
         // What is changed goes before the change begins, for everybody.
         let again = hot.begin(&put(b"two"));
         assert_eq!(hot.get(new, &key::site()), None);
@@ -260,10 +265,10 @@ mod tests {
         let hot = Hot::default();
         let age = hot.age();
         let again = hot.begin(&put(b"new"));
-        hot.put(age, &key::site(), &Bytes::from_static(b"old"));
+        hot.put(age, &key::site(), Some(&Bytes::from_static(b"old")));
         hot.end(again);
-        hot.put(age, &key::site(), &Bytes::from_static(b"old"));
-        assert_eq!(hot.get(age + 1, &key::site()).as_deref(), Some(&b"new"[..]));
+        hot.put(age, &key::site(), Some(&Bytes::from_static(b"old")));
+        assert_eq!(hot.get(age + 1, &key::site()).flatten().as_deref(), Some(&b"new"[..]));
         let view: Arc<dyn KvView> = Arc::new(BTreeMap::<Bytes, Bytes>::new());
         hot.put_view(age, &view, &Bytes::new());
         assert!(hot.view().is_none(), "a view of before is not the view of now");
@@ -278,12 +283,12 @@ mod tests {
         let hot = Hot::default();
         let age = hot.age();
         let user = key::access_key("BT");
-        hot.put(age, &user, &Bytes::from_static(b"user"));
+        hot.put(age, &user, Some(&Bytes::from_static(b"user")));
         let again = hot.begin(&put(b"one"));
-        assert_eq!(hot.get(hot.age(), &user).as_deref(), Some(&b"user"[..]));
+        assert_eq!(hot.get(hot.age(), &user).flatten().as_deref(), Some(&b"user"[..]));
         hot.end(again);
-        assert_eq!(hot.get(age, &user).as_deref(), Some(&b"user"[..]));
-        assert_eq!(hot.get(hot.age(), &user).as_deref(), Some(&b"user"[..]));
+        assert_eq!(hot.get(age, &user).flatten().as_deref(), Some(&b"user"[..]));
+        assert_eq!(hot.get(hot.age(), &user).flatten().as_deref(), Some(&b"user"[..]));
     }
 
     #[test]
@@ -310,6 +315,22 @@ mod tests {
     }
 
     #[test]
+    fn l4_a_bucket_is_known_to_have_no_table_until_it_gets_one() {
+        let (hot, locations) = (Hot::default(), key::locations(BucketId::default()));
+        hot.put(0, &locations, None);
+        assert_eq!(hot.get(0, &locations), Some(None));
+        hot.put(0, &key::access_key("made up"), None);
+        assert_eq!(hot.get(0, &key::access_key("made up")), None, "strangers push nothing out");
+        let row = Bytes::from_static(b"one");
+        let again = hot.begin(&Batch { ops: vec![Op::Put(locations.clone(), row.clone())] });
+        hot.put(0, &locations, None);
+        assert_eq!(hot.get(0, &locations), None, "before the change begins");
+        hot.end(again);
+        hot.put(0, &locations, None);
+        assert_eq!(hot.get(1, &locations), Some(Some(row)));
+    }
+
+    #[test]
     fn no_moment_is_in_a_switch() {
         let hot = Hot::default();
         let before = hot.moment();
@@ -325,13 +346,13 @@ mod tests {
     fn i7_kept_rows_are_bounded() {
         let hot = Hot::default();
         for n in 0..3 * ROWS_MAX {
-            hot.put(0, &key::access_key(&n.to_string()), &Bytes::from_static(b"row"));
+            hot.put(0, &key::access_key(&n.to_string()), Some(&Bytes::from_static(b"row")));
         }
         assert!(hot.kept().rows.len() <= ROWS_MAX);
-        hot.put(0, &key::site(), &Bytes::from(vec![0; VALUE_MAX + 1]));
+        hot.put(0, &key::site(), Some(&Bytes::from(vec![0; VALUE_MAX + 1])));
         assert_eq!(hot.get(0, &key::site()), None, "nor large ones");
         let other = [Table::Answer as u8, 1];
-        hot.put(0, &other, &Bytes::from_static(b"row"));
+        hot.put(0, &other, Some(&Bytes::from_static(b"row")));
         assert_eq!(hot.get(0, &other), None, "rows of which there are many are not kept");
     }
 }

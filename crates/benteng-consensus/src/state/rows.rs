@@ -93,14 +93,12 @@ impl KvView for Rows {
     fn get(&self, key: &[u8]) -> benteng_host::Result<Option<Bytes>> {
         let (hot, age) = &self.hot;
         if let Some(kept) = hot.get(*age, key) {
-            return Ok(Some(kept));
+            return Ok(kept);
         }
         let full = self.full(key);
         let sealed = self.view.get(&full).map_err(|e| self.damage.note(e))?;
         let value = sealed.map(|sealed| self.open(&full, &sealed)).transpose()?;
-        if let Some(value) = &value {
-            hot.put(*age, key, value);
-        }
+        hot.put(*age, key, value.as_ref());
         Ok(value)
     }
 
