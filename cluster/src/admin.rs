@@ -82,7 +82,7 @@ impl Admin for NodeAdmin {
         let lost = !self.objects.reaches(NodeId(node)).await;
         let command = Command::RemoveNode { node: NodeId(node), lost, accept_one_voter };
         if let Err(e) = self.group.propose(command, None).await {
-            return Err(self.removal_failed(e).await);
+            return Err(self.removal_failed(NodeId(node), e).await);
         }
         tracing::warn!(node, lost, accept_one_voter, "node removed");
         let site = formed(query::site(self.group.read().await?.as_ref())?)?;

@@ -302,7 +302,8 @@ async fn serving(core: &Core) -> Result<()> {
             told = tokio::time::Instant::now();
             tracing::warn!(%why, "node waits for its site");
         }
-        if began.elapsed() > READY_WITHIN {
+        // Room is made by a person, who learns of it through the doors.
+        if began.elapsed() > READY_WITHIN || core.group().snapshot_lacks_bytes().is_some() {
             // It goes on waiting behind open doors: health/ready says why.
             tracing::warn!(%why, "node opens its doors although its site is not there yet");
             return Ok(());

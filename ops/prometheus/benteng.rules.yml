@@ -57,6 +57,15 @@ groups:
         annotations:
           summary: "Node {{ $labels.instance }} takes no chunks: its disk is full"
           runbook: ops/runbooks/disk-full.md
+      - alert: BentengSnapshotWaitsForRoom
+        expr: >-
+          benteng_raft_snapshot_lacks_bytes > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.instance }} cannot catch up: its disk lacks at least {{ $value | humanize1024 }}B"
+          runbook: ops/runbooks/disk-full.md
       - alert: BentengOnlyDeletes
         expr: >-
           max by (job) (benteng_site_takes_only_deletes) == 1

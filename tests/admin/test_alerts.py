@@ -26,6 +26,7 @@ CASES = {
     "an upgrade and its way back": (None, {STARTED: "1x9 600x9 1200x420"}),
     "no leader": ("BentengNoLeader", {"benteng_raft_knows_leader{}": "0x40 1x400"}),
     "one node hears none": ("BentengNodeCutOff", {"benteng_raft_knows_leader{}": "0x40 1x400", 'benteng_raft_knows_leader{node="b",}': "1x440"}),
+    "a snapshot without room": ("BentengSnapshotWaitsForRoom", {"benteng_raft_snapshot_lacks_bytes{}": "5000000x40 0x400"}),
     "guesses at http alone": ("BentengLoginsRefused", {HTTP: GUESSES}),
     "guesses at sql alone": ("BentengLoginsRefused", {SQL: GUESSES}),
     "an old s3 key": ("BentengLoginsRefused", {S3: GUESSES}),

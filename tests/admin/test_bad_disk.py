@@ -4,11 +4,14 @@ one on which bits flip while the page cache shows the right ones, and one with s
 import fcntl
 import hashlib
 import os
+import re
 import shutil
 import signal
 import struct
 import subprocess
 import sys
+import urllib.error
+import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -258,6 +261,19 @@ def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, req
         assert third.s3().get_object(Bucket="arsip", Key="akta")["Body"].read() == body
 
 
+def page(node, path):
+    """What a node answers there, whatever the status; nothing while its door is closed."""
+    login = {"Authorization": "Bearer {access_key_id}:{secret_access_key}".format(**node.site.key)}
+    try:
+        answer = urllib.request.urlopen(urllib.request.Request(node.url + path, headers=login), timeout=30)
+    except urllib.error.HTTPError as refused:
+        answer = refused
+    except OSError:
+        return ""
+    with answer:
+        return answer.read().decode()
+
+
 # With the room that the node asks for: the state, and 512 MiB.
 @pytest.mark.parametrize("image", [SIZE + (512 << 20)], indirect=True)
 def test_o6_a_snapshot_that_does_not_fit_waits_for_room(binary, tmp_path, place):
@@ -276,8 +292,19 @@ def test_o6_a_snapshot_that_does_not_fit_waits_for_room(binary, tmp_path, place)
         third.start()
         until("the wait", lambda: "a snapshot waits for room" in third.said())
         assert shutil.disk_usage(place).free > 0
+
+        def status_tells():
+            status = site.json("site", "status", via=first)
+            return any(re.search(r"waits for room on node 3: free at least \d+ MiB", note) for note in status["notes"]) and status
+
+        status = until("a word in the status", status_tells)
+        assert (status["health"], status["survives_one_loss"]) == ("degraded", False)
+        until("the doctor's word", lambda: re.search(r"PROBLEM.*disk of third.*waits for room", site.run("site", "doctor", code=(0, 1), via=first)))
+        until("its own word", lambda: "waits for room" in page(third, "/health/ready"))
+        until("the metric", lambda: re.search(r"(?m)^benteng_raft_snapshot_lacks_bytes [1-9]", page(third, "/metrics")))
         (place / "other").unlink()
         until("the node", third.is_ready)
+        until("the metric's end", lambda: re.search(r"(?m)^benteng_raft_snapshot_lacks_bytes 0", page(third, "/metrics")))
         site.whole(3)
         assert third.s3().get_object(Bucket="arsip", Key="last")["Body"].read() == b"isi"
         assert "No space left" not in third.said()

@@ -68,7 +68,7 @@ def test_commands_of_the_runbooks_are_commands(binary):
 
 
 def test_the_unit_is_one_that_systemd_takes(binary, tmp_path):
-    """`systemd-analyze verify` knows every line; no service manager is started."""
+    """`systemd-analyze verify` knows every line; `tools/nemesis units` runs it."""
     text = (ROOT / "ops" / "benteng.service").read_text()
     assert "RestartPreventExitStatus=3" in text, "a node that another process runs is not started again"
     unit = tmp_path / "benteng.service"
@@ -108,7 +108,7 @@ def test_a_site_shows_the_metrics_that_alerts_ask_for(site, endpoints):
     gauges = {"benteng_raft_term", "benteng_raft_knows_leader", "benteng_raft_last_log_index",
               "benteng_raft_applied_log_index", "benteng_disk_under_reserve", "benteng_site_time_off_seconds",
               "benteng_clock_off_seconds", "benteng_certificate_expires_seconds", "benteng_kv_given_up",
-              "benteng_process_start_time_seconds", "benteng_scrub_period_seconds"}
+              "benteng_process_start_time_seconds", "benteng_scrub_period_seconds", "benteng_raft_snapshot_lacks_bytes"}
     assert gauges <= shown, gauges - shown
     assert "benteng_journal_sync_seconds_bucket" in shown
 

@@ -4,7 +4,7 @@ use benteng_http::api::{DoctorReport, Finding, Health, Level, NodeStatus, SiteSt
 use benteng_meta::ids::NodeId;
 
 use super::status::exposure;
-use crate::output::duration;
+use crate::output::{bytes, duration};
 
 /// The reserve of a disk (O6), percent: below it writes are refused.
 const RESERVE_PERCENT: u64 = 5;
@@ -73,8 +73,8 @@ fn reach(status: &SiteStatus) -> Finding {
     if silent.is_empty() {
         return finding(Level::Ok, "nodes", format!("all {} nodes answer", status.nodes.len()), "");
     }
-    let advice =
-        "start them; if a machine is lost for good: `benteng node add --replace ID`, then join a new one";
+    let advice = "start them; if a machine is lost for good: `benteng node add --replace ID`, then join a new one. \
+         Until then no node gets back the room of deleted small objects";
     finding(Level::Problem, "nodes", format!("no answer from {}", silent.join(", ")), advice)
 }
 
@@ -111,6 +111,7 @@ fn copies(status: &SiteStatus, lost: Option<&str>) -> Finding {
             Some(names) => format!("{LOST_ADVICE}. Objects: {names}"),
             None => format!("{LOST_ADVICE}. An administrator sees their names here while there is a quorum"),
         };
+        let advice = format!("no node can be removed meanwhile; {advice}");
         return finding(Level::Problem, "copies", message, &advice);
     }
     if age > SHORT_SECONDS_MAX {
@@ -228,6 +229,12 @@ fn disk(node: &NodeStatus) -> Option<Finding> {
         let advice = "look at device and controller (dmesg, smartctl); the node goes on by itself with its disk, else replace it";
         return Some(finding(Level::Problem, &check, message, advice));
     }
+    if let Some(lacks) = disk.snapshot_lacks_bytes {
+        let message = format!("a snapshot waits for room: at least {} are lacking", bytes(lacks));
+        let advice = "free there as much as a peer's kv/ holds and 512 MiB, or replace the node; it goes on by itself. \
+                      Deleting objects frees nothing there before it has caught up";
+        return Some(finding(Level::Problem, &check, message, advice));
+    }
     let percent = u128::from(disk.free_bytes) * 100 / u128::from(disk.total_bytes.max(1));
     let message = format!("{percent} % is free");
     Some(if percent < u128::from(RESERVE_PERCENT) {
@@ -267,6 +274,7 @@ mod tests {
                 chunk_bytes: 0,
                 quarantined: 0,
                 hung_seconds: None,
+                snapshot_lacks_bytes: None,
             }),
             lag: None,
             clock_off_seconds: Some(0),
@@ -346,6 +354,10 @@ mod tests {
         );
         check(
             |s| s.nodes[2].disk.as_mut().expect("set above").hung_seconds = Some(9),
+            Some(("disk of n3", Level::Problem)),
+        );
+        check(
+            |s| s.nodes[2].disk.as_mut().expect("set above").snapshot_lacks_bytes = Some(9),
             Some(("disk of n3", Level::Problem)),
         );
         check(|s| s.nodes[1].clock_off_seconds = Some(-3600), Some(("clocks", Level::Warning)));

@@ -4,11 +4,12 @@
 use benteng_http::ApiError;
 use benteng_meta::ids::NodeId;
 use benteng_meta::{NodeState, Rejection, query};
-use benteng_objects::{Loss, NodeView};
+use benteng_objects::Loss;
 use http::StatusCode;
 
 use super::NodeAdmin;
 use super::doctor::LOST_ADVICE;
+use super::status::stores;
 
 impl NodeAdmin {
     /// Nobody reads from a node that was replaced, and it cannot be called back.
@@ -71,16 +72,32 @@ impl NodeAdmin {
     }
 
     /// Adds the lost objects to a refusal: they keep every node in the site, and no waiting ends that.
-    pub(super) async fn removal_failed(&self, why: benteng_consensus::Error) -> ApiError {
+    pub(super) async fn removal_failed(&self, node: NodeId, why: benteng_consensus::Error) -> ApiError {
         // Other failures may be logged, and names never are.
         let refused = matches!(why, benteng_consensus::Error::Rejected(Rejection::Invalid(_)));
         let mut error = ApiError::from(why);
-        if refused && let Some(names) = self.lost_names().await {
+        if refused && let Some(loss) = self.lost_with_the_second(node).await {
+            let names = listed(&loss).map(|names| format!(". Objects: {names}")).unwrap_or_default();
+            error.message = format!(
+                "{error}. Start node {node}: it may hold last copies. Only if its disks are lost: stop the other node, give them \
+                 up there with `benteng recover --config FILE --accept-loss`, and start it again{names}"
+            );
+        } else if refused && let Some(names) = self.lost_names().await {
             error.message = format!(
                 "{error}. No node is removed while chunks have no good copy: {LOST_ADVICE}. Objects: {names}"
             );
         }
         error
+    }
+
+    /// What only `node` holds, if it is one of two and does not answer: then it is neither removed nor replaced (S8).
+    async fn lost_with_the_second(&self, node: NodeId) -> Option<Loss> {
+        let mut members = query::nodes(self.group.local().ok()?.as_ref()).ok()?;
+        members.retain(|(_, row)| row.state != NodeState::Removed);
+        if members.len() != 2 || self.objects.reaches(node).await {
+            return None;
+        }
+        self.objects.only_at(node).await.ok().filter(|loss| loss.groups > 0 || loss.chunks > 0)
     }
 
     /// Objects with a chunk that has no good copy, for who manages nodes. The answer that they go with stands without them.
@@ -101,9 +118,6 @@ impl NodeAdmin {
         if voters.iter().all(|view| view.node != node) {
             return Ok(());
         }
-        let stores = |view: &NodeView| {
-            view.report.is_some() && view.vitals.as_ref().is_none_or(|v| v.hung_seconds.is_none())
-        };
         let others = voters.iter().filter(|view| view.node != node && stores(view)).count();
         if 2 * others > voters.len() {
             return Ok(());

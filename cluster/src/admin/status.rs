@@ -13,10 +13,9 @@ pub(super) fn site(me: NodeId, group: &Group, status: benteng_objects::SiteStatu
     let nodes: Vec<NodeStatus> = members.map(|view| node(view, status.now, group.wall())).collect();
     let voters = status.nodes.iter().filter(|view| view.voter);
     // A removed one that still holds a seat answers nobody.
-    let up = voters.clone().filter(|view| view.up && view.row.state != NodeState::Removed);
-    let up = up.filter(|view| hung_seconds(view).is_none()).count();
+    let up = voters.clone().filter(|view| stores(view) && view.row.state != NodeState::Removed);
     let copies = if status.chunks_alone + status.chunks_lost > 0 { 1 } else { status.copies_min };
-    let survives = survives_one_loss(voters.count(), up, copies);
+    let survives = survives_one_loss(voters.count(), up.count(), copies);
     let mut notes = status.reasons;
     if !survives {
         let (why, advice) = exposure(&nodes);
@@ -76,14 +75,17 @@ pub(super) fn exposure(nodes: &[NodeStatus]) -> (&'static str, &'static str) {
         ("a node does not answer: the loss of another one is not survived", "start it, or replace it")
     } else if nodes.iter().any(|node| node.disk.is_some_and(|disk| disk.hung_seconds.is_some())) {
         ("a disk hangs: the loss of another node is not survived", "mend it, or replace its node")
+    } else if nodes.iter().any(|node| node.disk.is_some_and(|disk| disk.snapshot_lacks_bytes.is_some())) {
+        ("a node has no room to catch up: the loss of another one is not survived", "make room there")
     } else {
         let why = "fewer than three voters or two durable copies: the loss of one node is not survived yet";
         (why, "both are given out by themselves: look again in a few minutes")
     }
 }
 
-fn hung_seconds(view: &NodeView) -> Option<u64> {
-    view.vitals?.hung_seconds
+/// Whether a node can add to its log, now or without anybody's help.
+pub(super) fn stores(view: &NodeView) -> bool {
+    view.up && view.vitals.is_none_or(|v| v.hung_seconds.is_none() && v.snapshot_lacks_bytes.is_none())
 }
 
 /// Seconds that have passed since.
@@ -143,7 +145,8 @@ pub(super) fn node(view: &NodeView, now: SiteTime, wall: Wall) -> NodeStatus {
             chunks: report.chunks,
             chunk_bytes: report.chunk_bytes,
             quarantined: report.quarantined,
-            hung_seconds: hung_seconds(view),
+            hung_seconds: view.vitals.and_then(|vitals| vitals.hung_seconds),
+            snapshot_lacks_bytes: view.vitals.and_then(|vitals| vitals.snapshot_lacks_bytes),
         }),
         lag: view.lag,
         clock_off_seconds: view.vitals.and_then(|vitals| vitals.clock_off).map(|off| off / 1_000_000),

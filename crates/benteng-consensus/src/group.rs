@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -176,6 +176,7 @@ pub(crate) struct Inner {
     pub(crate) voucher: AtomicUsize,
     pub(crate) members: tokio::sync::Mutex<()>,
     pub(crate) offers: mpsc::Sender<Offered>,
+    pub(crate) snapshot_lacks: Arc<AtomicU64>,
     pub(crate) log_keep: u64,
     /// Every quorum needs a disk under its reserve: the leader takes what needs no room (O6).
     pub(crate) full: AtomicBool,
@@ -230,6 +231,7 @@ impl Group {
         let (readers, reading) = mpsc::channel(read::QUEUE);
         let (askers, asking) = mpsc::channel(read::QUEUE);
         let (offers, offered) = mpsc::channel(install::QUEUE);
+        let headroom = Headroom::new(&options);
         let inner = Arc::new(Inner {
             clock: machine.clock(),
             agreed: Agreed::default(),
@@ -254,12 +256,13 @@ impl Group {
             voucher: AtomicUsize::new(0),
             members: tokio::sync::Mutex::default(),
             offers,
+            snapshot_lacks: headroom.lacks.clone(),
             log_keep,
             full: AtomicBool::new(false),
             tasks: Mutex::default(),
             _registration: registration,
         });
-        let (weak, headroom) = (Arc::downgrade(&inner), Headroom::new(&options));
+        let weak = Arc::downgrade(&inner);
         let tasks = vec![
             host.tasks.spawn("raft proposer", Box::pin(propose::run(weak.clone(), proposed))),
             host.tasks.spawn("raft rounds", Box::pin(rounds::run(weak.clone(), submitted))),

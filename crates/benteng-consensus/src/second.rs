@@ -26,7 +26,7 @@ pub(crate) async fn confirm(inner: &Inner, envelopes: &[Bytes], answers: &mut [W
     let Err(why) = durable(inner, newest).await else { return };
     benteng_host::probe("second_node_not_durable");
     for (envelope, answer) in envelopes.iter().zip(answers) {
-        if matches!(answer, WireAnswer::Applied { .. }) && !is_of_this_node(envelope) {
+        if needs_second(envelope, answer) {
             *answer = WireAnswer::Unknown(why.clone());
         }
     }
@@ -34,14 +34,15 @@ pub(crate) async fn confirm(inner: &Inner, envelopes: &[Bytes], answers: &mut [W
 
 /// What a node only says of itself is lost with it, and harms nobody: a node that starts while the second one
 /// is away serves reads at least.
-fn is_of_this_node(envelope: &Bytes) -> bool {
-    let envelope = codec::decode::<Envelope>(envelope);
-    envelope.is_ok_and(|envelope| {
-        matches!(
-            envelope.command,
-            Command::StartGateway { .. } | Command::UpdateNode { .. } | Command::PublishFloor { .. }
-        )
-    })
+///
+/// A removal that is refused has changed nothing, whichever log survives; and who has lost the second node must hear why.
+fn needs_second(envelope: &Bytes, answer: &WireAnswer) -> bool {
+    let WireAnswer::Applied { outcome, .. } = answer else { return false };
+    match codec::decode::<Envelope>(envelope).map(|envelope| envelope.command) {
+        Ok(Command::StartGateway { .. } | Command::UpdateNode { .. } | Command::PublishFloor { .. }) => false,
+        Ok(Command::RemoveNode { .. }) => outcome.is_ok(),
+        _ => true,
+    }
 }
 
 /// Waits until the log of another member is durable up to `index`, if the site promises two copies and a

@@ -2,6 +2,7 @@
 //! (S4), and the leader's clock (C4).
 
 use std::sync::Weak;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
@@ -90,6 +91,7 @@ fn report(group: &Inner) {
     gauge("benteng_raft_last_log_index", last);
     gauge("benteng_raft_applied_log_index", applied);
     gauge("benteng_raft_purged_log_index", metrics.purged.map_or(0, |id| id.index));
+    gauge("benteng_raft_snapshot_lacks_bytes", group.snapshot_lacks.load(Ordering::Relaxed));
     let (damaged, mended) = group.log.damage();
     gauge("benteng_raft_log_segments_damaged", damaged);
     gauge("benteng_raft_log_segments_mended", mended);

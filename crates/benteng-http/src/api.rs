@@ -150,6 +150,9 @@ pub struct DiskStatus {
     /// For how long a write has waited for the disk, if that hangs.
     #[serde(default)]
     pub hung_seconds: Option<u64>,
+    /// What must be freed at least, if a snapshot of the site's state waits for room.
+    #[serde(default)]
+    pub snapshot_lacks_bytes: Option<u64>,
 }
 
 /// A node was removed.

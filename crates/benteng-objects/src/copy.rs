@@ -227,7 +227,12 @@ impl Copies {
         let parts = self.call(node, method::REPORT, &nothing, Vec::new(), deadline).await?;
         let vitals = parts.get(1).and_then(|part| codec::decode(part).ok());
         let hung_seconds = parts.get(3).and_then(|part| codec::decode::<wire::Hung>(part).ok()?.0);
-        Ok((answer(node, &parts)?, vitals.map(|vitals| Vitals { hung_seconds, ..vitals })))
+        let snapshot_lacks_bytes =
+            parts.get(4).and_then(|part| codec::decode::<wire::SnapshotLacks>(part).ok()?.0);
+        Ok((
+            answer(node, &parts)?,
+            vitals.map(|vitals| Vitals { hung_seconds, snapshot_lacks_bytes, ..vitals }),
+        ))
     }
 
     /// Which commands another node knows.

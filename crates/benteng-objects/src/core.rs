@@ -89,6 +89,7 @@ impl Core {
             clock_off: self.group.clock_off(),
             certificates_end: (end != i64::MAX).then_some(end),
             hung_seconds: self.hung().map(|waited| waited.as_secs()),
+            snapshot_lacks_bytes: self.group.snapshot_lacks_bytes(),
         }
     }
 

@@ -34,7 +34,7 @@ use crate::scrub::Scrubbing;
 use crate::seats::Seats;
 use crate::service::StoreService;
 use crate::spool::Spools;
-use crate::status::hangs;
+use crate::status::{hangs, waits_for_room};
 use crate::stragglers::Stragglers;
 use crate::strays::Strays;
 use crate::tend::Own;
@@ -331,6 +331,9 @@ impl Node {
     pub fn ready(&self) -> Result<()> {
         if let Some(waited) = self.core.hung() {
             return Err(Error::Unavailable { why: hangs(self.me(), waited.as_secs()) });
+        }
+        if let Some(bytes) = self.core.group.snapshot_lacks_bytes() {
+            return Err(Error::Unavailable { why: waits_for_room(self.me(), bytes) });
         }
         self.core.gateway.origin()?;
         if !self.core.group.is_led() {

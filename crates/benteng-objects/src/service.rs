@@ -149,6 +149,7 @@ async fn answer(core: &Core, from: NodeId, request: Request) -> Result<Vec<Bytes
             codec::encode(&core.vitals()),
             codec::encode(&Revision::KNOWN),
             codec::encode(&wire::Hung(core.vitals().hung_seconds)),
+            codec::encode(&wire::SnapshotLacks(core.group.snapshot_lacks_bytes())),
         ]),
         other => Err(bad(format!("there is no method {other}"))),
     }

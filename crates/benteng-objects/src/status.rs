@@ -195,6 +195,8 @@ fn findings(status: &SiteStatus) -> Said {
             continue;
         };
         said.harm.extend(node.vitals.and_then(|vitals| Some(hangs(node.node, vitals.hung_seconds?))));
+        let lacks = node.vitals.and_then(|vitals| vitals.snapshot_lacks_bytes);
+        said.harm.extend(lacks.map(|bytes| waits_for_room(node.node, bytes)));
         if report.quarantined > 0 {
             said.harm.push(format!("node {} keeps {} damaged chunks apart", node.node, report.quarantined));
         }
@@ -246,6 +248,14 @@ fn findings(status: &SiteStatus) -> Said {
 /// What is said of a disk that hangs.
 pub(crate) fn hangs(node: NodeId, seconds: u64) -> String {
     format!("the disk of node {node} hangs: a write has waited for {seconds} s")
+}
+
+/// What is said of a snapshot whose next page lacks `bytes`.
+pub(crate) fn waits_for_room(node: NodeId, bytes: u64) -> String {
+    format!(
+        "a snapshot waits for room on node {node}: free at least {} MiB there, at most what a peer's kv/ holds and 512 MiB",
+        bytes.div_ceil(1 << 20)
+    )
 }
 
 /// How far a node is drained.

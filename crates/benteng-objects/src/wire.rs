@@ -27,7 +27,7 @@ pub(crate) mod method {
     pub(crate) const STAT: u16 = 103;
     /// [`super::Forget`] -> nothing.
     pub(crate) const FORGET: u16 = 104;
-    /// Nothing -> [`super::Report`], [`super::Vitals`], [`benteng_meta::Revision`], [`super::Hung`].
+    /// Nothing -> [`super::Report`], [`super::Vitals`], [`benteng_meta::Revision`], [`super::Hung`], [`super::SnapshotLacks`].
     pub(crate) const REPORT: u16 = 105;
     /// Nothing -> [`super::ScrubBegun`].
     pub(crate) const SCRUB: u16 = 106;
@@ -176,11 +176,18 @@ pub struct Vitals {
     /// For how long a write has waited for its disk, if that hangs. On the wire a part of its own.
     #[serde(skip)]
     pub hung_seconds: Option<u64>,
+    /// What must be freed at least, if a snapshot waits for room. On the wire a part of its own.
+    #[serde(skip)]
+    pub snapshot_lacks_bytes: Option<u64>,
 }
 
 /// [`Vitals::hung_seconds`]: the fourth part of a report, which older builds neither send nor read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Hung(pub(crate) Option<u64>);
+
+/// [`Vitals::snapshot_lacks_bytes`]: the fifth part, likewise.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SnapshotLacks(pub(crate) Option<u64>);
 
 /// How the scrub of a node stands: every stored byte is read again within its time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -295,6 +302,7 @@ versioned! {
     ListAnswer => "list answer",
     Vitals => "store vitals",
     Hung => "wait for a disk",
+    SnapshotLacks => "wait for room",
     Members => "list of members",
 }
 
@@ -325,9 +333,15 @@ mod tests {
         assert_eq!(hex::encode(codec::encode(&put())), golden);
         let read = Read { id: chunk(), start: 1, end: 64, reader: Incarnation(5) };
         assert_eq!(hex::encode(codec::encode(&read)), "01100000000000000000000000000000012302ac0204014005");
-        let vitals = Vitals { clock_off: Some(-1), certificates_end: None, hung_seconds: Some(7) };
+        let vitals = Vitals {
+            clock_off: Some(-1),
+            certificates_end: None,
+            hung_seconds: Some(7),
+            snapshot_lacks_bytes: Some(9),
+        };
         assert_eq!(hex::encode(codec::encode(&vitals)), "01010100");
         assert_eq!(hex::encode(codec::encode(&Hung(Some(7)))), "010107");
+        assert_eq!(hex::encode(codec::encode(&SnapshotLacks(Some(9)))), "010109");
     }
 
     #[test]
@@ -357,6 +371,7 @@ mod tests {
             let _ = codec::decode::<Report>(&bytes);
             let _ = codec::decode::<Vitals>(&bytes);
             let _ = codec::decode::<Hung>(&bytes);
+            let _ = codec::decode::<SnapshotLacks>(&bytes);
             let _ = codec::decode::<Digests>(&bytes);
             let _ = codec::decode::<ListAnswer>(&bytes);
             let _ = codec::decode::<Members>(&bytes);
