@@ -7,6 +7,7 @@ import contextlib
 import hashlib
 import io
 import json
+import re
 import urllib.error
 import urllib.request
 
@@ -205,8 +206,22 @@ def test_nobody_gets_an_agencys_schema_by_being_first(user, ani, eve):
     eve("CREATE SCHEMA dinas_pu")
     ani.node.site.json("user", "create", "putu", "--role", "produsen", "--opd", "Dinas-PU")
     status, answer = ani.http(deliver + "dinas_pu", CSV)
-    assert status >= 400
-    until("the refusal", lambda: "not of that agency" in json.dumps(answer) + ani.node.said())
+    assert status == 400 and "not of that agency" in answer["error"]["message"]
+
+
+def test_the_owner_of_an_agencys_schema_is_made_one_of_it_as_the_refusal_says(user, ani):
+    site, deliver = ani.node.site, "/admin/v1/ingest/files?name=a.csv&opd=dinas_lh"
+    early = user("lina", "produsen")
+    early("CREATE SCHEMA dinas_lh")
+    early("CREATE TABLE dinas_lh.pohon AS SELECT 7 AS a")
+    site.run("user", "create", "hadi", "--role", "produsen", "--opd", "Dinas-LH")
+    said = ani.http(deliver, CSV)[1]["error"]["message"]
+    delete, create = (command.replace("ROLE", "produsen").split() for command in re.findall(r"`benteng (.*?)`", said))
+    site.run(*delete)
+    anew = User(ani.node, "lina", site.json(*create)["password"])
+    with anew.db:
+        assert anew("SELECT a FROM dinas_lh.pohon") == [(7,)]
+    assert ani.http(deliver, CSV)[1]["status"] == "imported"
 
 
 def test_no_folder_of_the_lake_is_had_for_the_asking(ani, ana):

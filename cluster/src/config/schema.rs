@@ -168,7 +168,7 @@ pub(super) const KEYS: &[Key] = &[
         "ingest_mib",
         Kind::Number(32, 1 << 20),
         "32",
-        "Rows on their way into tables, MiB; beyond it senders are told to come again.",
+        "Bodies that bring rows, MiB, and as much again for their rows; few requests go beyond, others are told to come again.",
     ),
     key(
         "limits",

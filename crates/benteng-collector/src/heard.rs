@@ -19,7 +19,7 @@ pub(crate) async fn store(
     refuse: impl Fn(u64, &str),
 ) -> benteng_ingest::Result<()> {
     let unfit = match told? {
-        Some(told) => told.store(feeds, &Viewer::site().0).await?,
+        Some(told) => told.store(feeds, &Viewer::site().0, None).await?,
         None => Vec::new(),
     };
     let mut stored = u64::try_from(decoded.events.len()).unwrap_or_default();

@@ -33,7 +33,7 @@ const GRACE: Duration = Duration::from_secs(5);
 /// gRPC: so often a silent client is asked whether it is still there.
 const ALIVE_EVERY: Duration = Duration::from_secs(60);
 /// gRPC: calls of one connection at one time; further ones wait at the client.
-const CALLS_MAX: u32 = 32;
+pub(crate) const CALLS_MAX: u32 = 32;
 /// gRPC: bytes of headers of a call.
 const HEADERS_MAX: u32 = 16 << 10;
 /// gRPC: bytes of a call, and of all calls of a connection, that are taken before anybody has read them.

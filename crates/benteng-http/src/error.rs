@@ -196,7 +196,7 @@ impl From<benteng_lake::Error> for ApiError {
                 ApiError::new(status, code, rejection)
             }
             E::Conflict { .. } => ApiError::new(StatusCode::CONFLICT, "conflict", error),
-            E::TooLarge { .. } => ApiError::bad_request(error),
+            E::BadArgument(_) | E::TooLarge { .. } => ApiError::bad_request(error),
             E::Memory(_) | E::Limit { .. } | E::Timeout { .. } | E::SpillFull { .. } => {
                 ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "limit", error)
             }

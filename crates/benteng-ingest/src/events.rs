@@ -12,7 +12,7 @@ use benteng_telemetry::{Micros, Rows};
 use datafusion::error::DataFusionError;
 
 use crate::sql::{moment, text};
-use crate::{Feeds, Result, Unfit, known_by};
+use crate::{Feeds, Result, Room, Unfit, known_by};
 
 /// The schema of the command centre.
 pub const SCHEMA: &str = "command_center";
@@ -61,14 +61,14 @@ impl Told {
         }))
     }
 
-    /// Stores the events that the table does not have yet. Returns as [`Feeds::store`] does.
-    pub async fn store(self, feeds: &Feeds, who: &Arc<Principal>) -> Result<Vec<Unfit>> {
+    /// Stores the events that the table does not have yet. Returns as [`Feeds::store_within`] does.
+    pub async fn store(self, feeds: &Feeds, who: &Arc<Principal>, room: Option<&Room>) -> Result<Vec<Unfit>> {
         let Told { rows, keys, old } = self;
         let table = |rows| Rows { table: TABLE.to_owned(), rows };
         if keys.len() > APART {
             let all: Option<Vec<RequestKey>> = keys.into_iter().collect();
             let key = all.map(|keys| known_by(&[keys.as_flattened()]));
-            return feeds.store(who, SCHEMA, key, vec![table(rows)]).await;
+            return feeds.store_within(who, SCHEMA, key, vec![table(rows)], room).await;
         }
         let mut known = HashSet::new();
         for asked in old.chunks(ASKED) {
@@ -77,7 +77,7 @@ impl Told {
         let is_new = |(_, key): &(usize, Option<RequestKey>)| key.is_none_or(|key| !known.contains(&key));
         let new = keys.into_iter().enumerate().filter(is_new);
         let requests = new.map(|(at, key)| (key, table(rows.slice(at, 1)))).collect();
-        feeds.store_each(who, SCHEMA, requests).await
+        feeds.store_each(who, SCHEMA, requests, room).await
     }
 }
 

@@ -8,20 +8,24 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use arrow::array::RecordBatch;
+use arrow::datatypes::Schema;
 use benteng_identity::{Action, Principal, Resource, authorize};
 use benteng_lake::{Arrived, Lake, Table, Viewer, quoted};
 use benteng_meta::{LakeRejection, RequestKey};
 use benteng_telemetry::{Micros, REFUSED_MAX, Rows};
 use ring::digest::{Context, SHA256};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::fit::{self, Fitted};
+use crate::room::{Memory, Room, Transit};
 use crate::tags::Tags;
 use crate::{Error, Result};
 
 /// Bytes of rows that are written together.
 const BATCH: usize = 4 << 20;
+/// Bytes of NULLs that they are filled up with, unless they are of one request.
+const BATCH_NULLS: usize = 32 << 20;
 /// Between the beginnings of two small writes to a table: fewer batches, and a row is seen well within a second.
 const PAUSE: Duration = Duration::from_millis(100);
 /// Requests that wait for one table.
@@ -41,17 +45,14 @@ struct Inner {
     lake: Lake,
     /// The task of each table.
     tasks: Mutex<HashMap<Name, mpsc::Sender<Waiting>>>,
-    /// KiB of requests that may be under way (I7).
-    room: Arc<Semaphore>,
+    memory: Arc<Memory>,
+    /// Whole MiB of NULLs in the batches of all tables (I7); most have none, and never wait.
+    nulls: Semaphore,
     tags: Tags,
 }
 
 /// Schema and table.
 type Name = (String, String);
-
-/// Room for a request; given back when dropped.
-#[derive(Debug)]
-pub struct Room(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePermit);
 
 /// Rows that a table cannot hold as they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,14 +71,17 @@ struct Waiting {
     key: Option<RequestKey>,
     rows: RecordBatch,
     done: oneshot::Sender<Result<Vec<Unfit>>>,
+    /// Rows wait on when their sender hangs up.
+    _room: Option<Room>,
 }
 
 impl Feeds {
-    /// Over the lake of a node; `memory`: bytes that requests under way may take; `tag_values`: different values of a tag
+    /// Over the lake of a node; `memory`: bytes of bodies under way, and of their rows; `tag_values`: different values of a tag
     /// within an hour.
     pub fn new(lake: Lake, memory: usize, tag_values: usize) -> Feeds {
-        let (room, tags) = (Arc::new(Semaphore::new(memory >> 10)), Tags::new(tag_values));
-        Feeds(Arc::new(Inner { lake, tasks: Mutex::default(), room, tags }))
+        let (memory, tags) = (Memory::new(memory), Tags::new(tag_values));
+        let nulls = Semaphore::new(fit::NULLS_MAX >> 20);
+        Feeds(Arc::new(Inner { lake, tasks: Mutex::default(), memory, nulls, tags }))
     }
 
     /// Room for a request of so many plain bytes. Take it before a large body is read.
@@ -85,12 +89,12 @@ impl Feeds {
     /// Errors: `Busy`: it will not be there soon; the sender is to come again.
     pub async fn room(&self, bytes: usize) -> Result<Room> {
         // What it is decoded to takes as much again.
-        let wanted = u32::try_from((bytes >> 9).max(1)).unwrap_or(u32::MAX);
-        let taken = Arc::clone(&self.0.room).acquire_many_owned(wanted);
-        match timeout(Duration::from_secs(5), taken).await {
-            Ok(Ok(permit)) => Ok(Room(permit)),
-            _ => Err(Error::Busy),
-        }
+        self.0.memory.room(bytes.saturating_mul(2)).await
+    }
+
+    /// Begins to count a request of `user` whose length does not tell what it becomes.
+    pub fn transit(&self, user: &str) -> Transit {
+        self.0.memory.transit(user)
     }
 
     /// Stores rows of a request, each table's in a table of `schema`; several may be for one. Returns once they are durable and can be queried,
@@ -103,6 +107,18 @@ impl Feeds {
         schema: &str,
         key: Option<RequestKey>,
         tables: Vec<Rows>,
+    ) -> Result<Vec<Unfit>> {
+        self.store_within(who, schema, key, tables, None).await
+    }
+
+    /// As [`Feeds::store`]. Cancellation: `room` stays taken for as long as any of the rows wait for their table.
+    pub async fn store_within(
+        &self,
+        who: &Arc<Principal>,
+        schema: &str,
+        key: Option<RequestKey>,
+        tables: Vec<Rows>,
+        room: Option<&Room>,
     ) -> Result<Vec<Unfit>> {
         if tables.len() > TABLES {
             let why = format!("rows for {} tables in one request, at most {TABLES}", tables.len());
@@ -117,20 +133,22 @@ impl Feeds {
             (key, rows)
         };
         let requests = tables.into_iter().map(&mut request).collect();
-        self.store_each(who, schema, requests).await
+        self.store_each(who, schema, requests, room).await
     }
 
-    /// As [`Feeds::store`], for rows that are each known by a key of their own.
+    /// As [`Feeds::store_within`], for rows that are each known by a key of their own.
     pub async fn store_each(
         &self,
         who: &Arc<Principal>,
         schema: &str,
         requests: Vec<(Option<RequestKey>, Rows)>,
+        room: Option<&Room>,
     ) -> Result<Vec<Unfit>> {
         let mut answers = Vec::with_capacity(requests.len());
         for (key, Rows { table, rows }) in requests {
             let (done, answer) = oneshot::channel();
-            self.give((schema.to_owned(), table), Waiting { who: Arc::clone(who), key, rows, done }).await?;
+            let waiting = Waiting { who: Arc::clone(who), key, rows, done, _room: room.cloned() };
+            self.give((schema.to_owned(), table), waiting).await?;
             answers.push(answer);
         }
         let mut unfit = Vec::new();
@@ -175,17 +193,21 @@ impl Feeds {
                 size += more.rows.get_array_memory_size();
                 batch.push(more);
             }
-            self.write(&name, batch).await;
+            while !batch.is_empty() {
+                let mut later = Vec::new();
+                self.write(&name, batch, &mut later).await;
+                batch = later;
+            }
             if size < BATCH / 4 {
                 sleep_until(began + PAUSE).await;
             }
         }
     }
 
-    /// Writes what several requests have for a table, and answers each of them.
-    async fn write(&self, name: &Name, mut batch: Vec<Waiting>) {
+    /// Writes what several requests have for a table, and answers each of them but those that it leaves for `later`.
+    async fn write(&self, name: &Name, mut batch: Vec<Waiting>, later: &mut Vec<Waiting>) {
         for _ in 0..TRIES {
-            match self.try_write(name, &mut batch).await {
+            match self.try_write(name, &mut batch, later).await {
                 Ok(unfit) => {
                     for (waiting, unfit) in batch.into_iter().zip(unfit) {
                         let _ = waiting.done.send(Ok(unfit));
@@ -194,6 +216,15 @@ impl Feeds {
                 }
                 // It was dropped just now, and comes to be anew.
                 Err(benteng_lake::Error::Catalog(LakeRejection::NoSuchRelation(_))) => {}
+                // Too large, and so it is each time. A large request ends its batch: the last one is tried alone.
+                Err(e @ benteng_lake::Error::BadArgument(_)) => {
+                    let Some(last) = batch.pop() else { return };
+                    if batch.is_empty() {
+                        let _ = last.done.send(Err(e.into()));
+                        return;
+                    }
+                    later.insert(0, last);
+                }
                 Err(e) => {
                     let why = Arc::new(e);
                     for waiting in batch {
@@ -213,6 +244,7 @@ impl Feeds {
         &self,
         name: &Name,
         batch: &mut Vec<Waiting>,
+        later: &mut Vec<Waiting>,
     ) -> benteng_lake::Result<Vec<Vec<Unfit>>> {
         let mut table = self.table(&name.0, &name.1).await?;
         let mut kept = Vec::with_capacity(batch.len());
@@ -225,6 +257,11 @@ impl Feeds {
         *batch = kept;
         let Some(table) = table.filter(|_| !batch.is_empty()) else { return Ok(Vec::new()) };
         let columns = table.columns()?;
+        let (count, nulls) = together(&columns, batch);
+        // What an earlier try has left came after these (H6).
+        later.splice(..0, batch.drain(count..));
+        let nulls = self.0.nulls.acquire_many(u32::try_from(nulls >> 20).unwrap_or_default());
+        let _nulls = nulls.await.map_err(|_| benteng_lake::Error::Cancelled)?;
         let (mut arrived, mut unfit) = (Vec::with_capacity(batch.len()), Vec::with_capacity(batch.len()));
         for waiting in std::mem::take(batch) {
             let admitted = self.0.tags.admit(name, &waiting.rows);
@@ -341,6 +378,20 @@ pub fn known_by(pieces: &[&[u8]]) -> RequestKey {
 pub fn now() -> Micros {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
+}
+
+/// How many of the first requests are written together, one at least, and the bytes of their NULLs.
+fn together(columns: &Schema, batch: &[Waiting]) -> (usize, usize) {
+    let mut nulls = 0;
+    for (at, waiting) in batch.iter().enumerate() {
+        // Who would need too many gets none.
+        let more = fit::nulls(columns, &waiting.rows).unwrap_or_default();
+        if at > 0 && nulls + more > BATCH_NULLS {
+            return (at, nulls);
+        }
+        nulls += more;
+    }
+    (batch.len(), nulls)
 }
 
 /// The next rows; `None` after a while without any. What came in the last moment is not lost.

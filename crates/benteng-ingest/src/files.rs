@@ -199,9 +199,10 @@ impl Files {
                 // Who has made the schema may have made its ledger and tables, and would read what is delivered.
                 if row.owner != who.name && catalog.is_stranger(&row.owner, opd)? {
                     let why = format!(
-                        "schema {opd} belongs to {:?}, who is not of that agency; drop the schema, or create that \
-                         user anew with `--opd {opd} --inherit`",
-                        row.owner
+                        "schema {opd} belongs to {owner:?}, who is not of that agency; drop the schema. Or, if that \
+                         user may have the agency's data: `benteng user delete {owner}`, which ends its password and keys, \
+                         then `benteng user create {owner} --role ROLE --opd {opd} --inherit`",
+                        owner = row.owner
                     );
                     return Err(benteng_lake::Error::BadArgument(why).into());
                 }

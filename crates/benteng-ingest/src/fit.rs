@@ -11,6 +11,8 @@ use datafusion::error::DataFusionError;
 
 /// Columns of a table: tags that carry values fill it otherwise (pain 25).
 const COLUMNS_MAX: usize = 1000;
+/// Bytes of NULLs that one request is filled up with. The lake stores no larger batch, but tells only once it is made.
+pub(crate) const NULLS_MAX: usize = 256 << 20;
 /// When a row was true.
 const TIME: &str = "time";
 /// A value that does not fit is NULL at first, and told from one that was NULL before.
@@ -115,8 +117,38 @@ fn sql_type(of: &DataType) -> Result<String> {
     })
 }
 
+/// Bytes that [`to`] takes for the columns which were not sent (I7). Errors: more than [`NULLS_MAX`].
+pub(crate) fn nulls(columns: &Schema, rows: &RecordBatch) -> Result<usize> {
+    let missing = columns.fields().iter().filter(|column| rows.column_by_name(column.name()).is_none());
+    let bits: usize = missing.map(|column| null_bits(column.data_type())).sum();
+    let bytes = bits.saturating_mul(rows.num_rows()) / 8;
+    if bytes > NULLS_MAX {
+        return Err(Error::BadArgument(format!(
+            "{} rows are too many at once for a table of {} columns: empty cells would take {} MiB, at most {}; \
+             send fewer rows in a request",
+            rows.num_rows(),
+            columns.fields().len(),
+            bytes >> 20,
+            NULLS_MAX >> 20
+        )));
+    }
+    Ok(bytes)
+}
+
+/// A NULL takes the place of a value, or of its offset, and the bit that tells it from one.
+fn null_bits(of: &DataType) -> usize {
+    1 + match of {
+        DataType::Boolean => 1,
+        DataType::Utf8 | DataType::Binary | DataType::List(_) | DataType::Map(..) => 32,
+        DataType::FixedSizeBinary(bytes) => 8 * usize::try_from(*bytes).unwrap_or(NULLS_MAX),
+        DataType::Struct(fields) => fields.iter().map(|field| null_bits(field.data_type())).sum::<usize>(),
+        other => 8 * other.primitive_width().unwrap_or(16),
+    }
+}
+
 /// Rows with the columns of a table. A value that its column cannot hold as it is sets its row aside.
 pub(crate) fn to(columns: &SchemaRef, rows: &RecordBatch) -> Result<Fitted> {
+    nulls(columns, rows)?;
     let engine = DataFusionError::from;
     let (mut made, mut refused): (Vec<ArrayRef>, _) =
         (Vec::with_capacity(columns.fields().len()), Vec::new());

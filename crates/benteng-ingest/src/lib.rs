@@ -18,11 +18,13 @@ mod inbox; // files that are dropped by S3
 mod ledger; // what was delivered, and what was set aside
 mod owners; // whose an address is, and whose a link
 pub mod reader; // the process that reads a file
+mod room; // memory of all requests that bring rows
 pub mod sql; // statements that are made here, and values in them
 mod tables; // tidy tables into the lake
 mod tags; // tags that carry values
 
 pub use error::{Error, Result};
-pub use feeds::{Feeds, Room, Unfit, known_by, now};
+pub use feeds::{Feeds, Unfit, known_by, now};
 pub use files::{Files, Handed, Receipt, Status, Stored, Turn};
 pub use owners::Owners;
+pub use room::{Decoding, Room, Transit};

@@ -41,7 +41,7 @@ impl QueryPlanner for Planner {
         session: &dyn Session,
     ) -> Result<Arc<dyn ExecutionPlan>> {
         // Columns that a sort or a join keeps live on: they must meet the pool's bound first, and spill.
-        let room = Arc::new(Room { bytes: self.memory.saturating_add(MADE_MAX), held: Mutex::default() });
+        let room = Arc::new(PlanRoom { bytes: self.memory.saturating_add(MADE_MAX), held: Mutex::default() });
         let plan = calls::weighed(plan.clone(), &room)?;
         let plan = DefaultPhysicalPlanner::default().create_physical_plan(&plan, session).await?;
         batches::weighed(plan, &room, session.config().batch_size())
@@ -53,12 +53,12 @@ type Held = (Weak<dyn Array>, usize);
 
 /// What one plan may have made at one time.
 #[derive(Debug)]
-struct Room {
+struct PlanRoom {
     bytes: usize,
     held: Mutex<Vec<Held>>,
 }
 
-impl Room {
+impl PlanRoom {
     /// Refuses what is too much by itself.
     fn fits(&self, who: &str, bytes: usize) -> Result<()> {
         if bytes <= self.bytes {
@@ -93,15 +93,15 @@ impl Room {
 }
 
 /// Expressions are the same whatever they have made so far.
-impl PartialEq for Room {
-    fn eq(&self, other: &Room) -> bool {
+impl PartialEq for PlanRoom {
+    fn eq(&self, other: &PlanRoom) -> bool {
         self.bytes == other.bytes
     }
 }
 
-impl Eq for Room {}
+impl Eq for PlanRoom {}
 
-impl Hash for Room {
+impl Hash for PlanRoom {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.bytes.hash(state);
     }

@@ -93,8 +93,9 @@ impl Lake {
     ///
     /// Errors: the spill directory cannot be prepared, threads cannot be started.
     pub fn open(host: &Host, objects: Objects, group: Group, options: LakeOptions) -> Result<Lake> {
-        let cache = u64::try_from(options.memory / 4).unwrap_or(u64::MAX);
-        let tables = Tables::new(host, objects.clone(), group.clone(), cache, options.column_cache);
+        let memory = u64::try_from(options.memory).unwrap_or(u64::MAX);
+        let tables =
+            Tables::new(host, objects.clone(), group.clone(), memory, memory / 4, options.column_cache);
         Lake::made(host, Arc::new(ObjectLayer(objects)), Arc::new(GroupSource(group)), Some(tables), options)
     }
 

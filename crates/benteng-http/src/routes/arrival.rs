@@ -1,14 +1,13 @@
 //! A request that brings rows: its body, room for it, and how it is known should it come again.
 
 use std::io::Read;
-use std::sync::Arc;
 
 use axum::body::Body;
 use benteng_identity::{Action, Resource};
-use benteng_ingest::{Feeds, Room, Unfit, known_by, now};
+use benteng_ingest::{Feeds, Room, Transit, known_by, now};
 use benteng_meta::RequestKey;
 use benteng_objects::BodyIn;
-use benteng_telemetry::{Micros, Rows};
+use benteng_telemetry::{Decoded, Micros};
 use bytes::{Bytes, BytesMut};
 use flate2::read::MultiGzDecoder;
 use futures::StreamExt;
@@ -20,19 +19,37 @@ use crate::caller::Caller;
 
 /// Bytes of a request, unpacked.
 pub(super) const BODY_MAX: usize = 16 << 20;
-/// Bytes as they are sent that are read before there is room for them, no more than a connection's buffer holds anyway.
-/// Most batches end within them: those hold no room while they travel, and then only what they need.
-const READ_FIRST: usize = 256 << 10;
+/// Bytes of a connection's bodies that are not counted, no more than its buffer holds anyway. Most batches end within
+/// them: no slow sender is in their way.
+pub(super) const UNCOUNTED: usize = 256 << 10;
 
-/// A request's body, and room for it.
+/// A body that is being read.
+pub(super) struct Coming {
+    /// What has come.
+    pub(super) all: BytesMut,
+    rest: BodyIn,
+    uncounted: usize,
+    transit: Transit,
+}
+
+/// A whole body, as it was sent.
 pub(super) struct Sent {
-    pub(super) body: Bytes,
+    body: Bytes,
+    packing: Packing,
     /// What its sender knows it by, if it says so.
     pub(super) key: Option<RequestKey>,
     pub(super) arrived: Micros,
     /// The unit of its times: the same text in another one says something else.
     pub(super) unit: String,
-    _room: Room,
+    transit: Transit,
+}
+
+/// The rows of a request, and room for them.
+pub(super) struct Brought {
+    pub(super) decoded: Decoded,
+    /// What it is known by, should it come again (H5).
+    pub(super) key: Option<RequestKey>,
+    pub(super) room: Room,
 }
 
 /// How a body is sent.
@@ -42,33 +59,73 @@ pub(super) enum Packing {
     Gzip,
 }
 
-impl Packing {
-    /// Room for a body of so many bytes as they are sent; `None`: its sender does not say.
-    pub(super) async fn room(self, feeds: &Feeds, length: Option<usize>) -> Result<Room, ApiError> {
-        // Packed text has a tenth of its size or less.
-        let times = if self == Packing::Gzip { 10 } else { 1 };
-        let length = length.map_or(BODY_MAX, |length| length.saturating_mul(times));
-        Ok(feeds.room(length.min(BODY_MAX)).await?)
+impl Coming {
+    pub(super) fn new(feeds: &Feeds, caller: &Caller, body: Body, uncounted: usize) -> Coming {
+        let transit = feeds.transit(&caller.0.name);
+        Coming { all: BytesMut::new(), rest: incoming(body), uncounted, transit }
+    }
+
+    /// Reads on until there are `wanted` bytes, or the body ends.
+    pub(super) async fn gather(&mut self, wanted: usize) -> Result<(), ApiError> {
+        while self.all.len() < wanted
+            && let Some(piece) = self.rest.next().await
+        {
+            let piece = piece.map_err(benteng_objects::Error::Body)?;
+            let counted = (self.all.len() + piece.len()).saturating_sub(self.uncounted);
+            self.transit.reach(counted).await?;
+            self.all.extend_from_slice(&piece);
+        }
+        Ok(())
+    }
+
+    /// Takes what has come for the whole body.
+    pub(super) fn end(self, packing: Packing, key: Option<RequestKey>) -> Sent {
+        let Coming { all, transit, .. } = self;
+        Sent { body: all.freeze(), packing, key, arrived: now(), unit: String::new(), transit }
     }
 }
 
 impl Sent {
-    /// Unpacks a body that came now.
-    pub(super) async fn new(
-        packing: Packing,
-        body: Bytes,
-        key: Option<RequestKey>,
-        room: Room,
-    ) -> Result<Sent, ApiError> {
-        let body = match packing {
-            Packing::Plain => body,
-            Packing::Gzip => blocking(move || inflate(&body)).await??,
-        };
-        Ok(Sent { body, key, arrived: now(), unit: String::new(), _room: room })
+    /// Unpacks and decodes in its turn; `decode` also tells the bytes of what it has made. Errors: its own; 400, 413, 429.
+    pub(super) async fn decode<T: Send + 'static>(
+        self,
+        decode: impl FnOnce(&[u8]) -> Result<(T, usize), ApiError> + Send + 'static,
+    ) -> Result<(T, Room), ApiError> {
+        let Sent { body, packing, transit, .. } = self;
+        let decoding = transit.decoding().await?;
+        let (made, decoding) = blocking(move || {
+            let plain = match packing {
+                Packing::Plain => Ok(body),
+                Packing::Gzip => inflate(&body),
+            };
+            (plain.and_then(|plain| decode(&plain)), decoding)
+        })
+        .await?;
+        let (made, bytes) = made?;
+        let room = decoding.room(bytes).await?;
+        Ok((made, room))
+    }
+
+    /// As [`Sent::decode`], to rows and what else the answer needs. Without a key of its sender the request is known by
+    /// its body, if all rows carry their own time (H5).
+    pub(super) async fn rows<T: Send + 'static>(
+        self,
+        decode: impl FnOnce(&[u8], Micros) -> Result<(Decoded, T), ApiError> + Send + 'static,
+    ) -> Result<(Brought, T), ApiError> {
+        let (key, arrived, unit) = (self.key, self.arrived, self.unit.clone());
+        let decoding = self.decode(move |body| {
+            let (decoded, beside) = decode(body, arrived)?;
+            let own_times = || decoded.tables.iter().all(|table| !has_time(&table.rows, arrived));
+            let key = key.or_else(|| own_times().then(|| known_by(&[b"body", unit.as_bytes(), b"\0", body])));
+            let bytes: usize = decoded.tables.iter().map(|table| table.rows.get_array_memory_size()).sum();
+            Ok(((decoded, key, beside), bytes))
+        });
+        let ((decoded, key, beside), room) = decoding.await?;
+        Ok((Brought { decoded, key, room }, beside))
     }
 }
 
-/// Reads and unpacks a body. Errors: 401, 408, 413, 415, 429; 400 for one that breaks off.
+/// Reads a body. Errors: 401, 408, 413, 415, 429; 400 for one that breaks off.
 pub(super) async fn read(
     feeds: &Feeds,
     caller: &Caller,
@@ -87,29 +144,13 @@ pub(super) async fn read(
             return Err(ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported_encoding", message));
         }
     };
-    let (mut body, mut all) = (incoming(body), BytesMut::new());
-    gather(&mut body, &mut all, READ_FIRST).await?;
-    let ended = all.len() < READ_FIRST;
-    let declared = || headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
-    let room = packing.room(feeds, if ended { Some(all.len()) } else { declared() }).await?;
-    if !ended {
-        gather(&mut body, &mut all, BODY_MAX + 1).await?;
-    }
-    if all.len() > BODY_MAX {
+    let mut coming = Coming::new(feeds, caller, body, UNCOUNTED);
+    coming.gather(BODY_MAX + 1).await?;
+    if coming.all.len() > BODY_MAX {
         return Err(too_large());
     }
     caller.still_stands().await?;
-    Sent::new(packing, all.freeze(), request_key(caller, headers), room).await
-}
-
-/// Reads on until there are `wanted` bytes, or the body ends.
-pub(super) async fn gather(body: &mut BodyIn, all: &mut BytesMut, wanted: usize) -> Result<(), ApiError> {
-    while all.len() < wanted
-        && let Some(piece) = body.next().await
-    {
-        all.extend_from_slice(&piece.map_err(benteng_objects::Error::Body)?);
-    }
-    Ok(())
+    Ok(coming.end(packing, request_key(caller, headers)))
 }
 
 /// What a sender knows its request by. The keys of one say nothing of another's.
@@ -134,28 +175,10 @@ fn inflate(packed: &[u8]) -> Result<Bytes, ApiError> {
 }
 
 /// Work that may take a core for long: not on the threads that answer everybody.
-pub(super) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, ApiError> {
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|_| ApiError::internal("the request met a defect; see the node's log"))
-}
-
-/// Stores the rows of a request; returns what their tables could not hold. Should the request come again, it is known by
-/// its body, if all rows carry their own time (H5).
-pub(super) async fn store(
-    feeds: &Feeds,
-    caller: Caller,
-    schema: &str,
-    sent: &Sent,
-    tables: Vec<Rows>,
-) -> Result<Vec<Unfit>, ApiError> {
-    let own_times = || tables.iter().all(|table| !has_time(&table.rows, sent.arrived));
-    let key = sent
-        .key
-        .or_else(|| own_times().then(|| known_by(&[b"body", sent.unit.as_bytes(), b"\0", &sent.body])));
-    Ok(feeds.store(&Arc::new(caller.0), schema, key, tables).await?)
 }
 
 /// Whether a row has the time of its arrival, for want of its own.

@@ -14,7 +14,7 @@ use benteng_telemetry::{Micros, Refused};
 use http::HeaderMap;
 use serde::{Deserialize, Serialize};
 
-use super::arrival::{blocking, read};
+use super::arrival::read;
 use crate::ApiError;
 use crate::caller::Caller;
 
@@ -104,13 +104,14 @@ async fn tell(
 ) -> Result<Json<Told>, ApiError> {
     let sent = read(&feeds, &caller, &headers, body).await?;
     let decode = decoder(&format, about, &webhooks).await?;
-    let (message, arrived, key) = (sent.body.clone(), sent.arrived, sent.key);
-    let (decoded, events) = blocking(move || {
-        let decoded = decode(&message, arrived);
+    let (arrived, key) = (sent.arrived, sent.key);
+    let decoding = sent.decode(move |message| {
+        let decoded = decode(message, arrived);
         let told = events::Told::new(&decoded.events, arrived, key);
-        (decoded, told)
-    })
-    .await?;
+        // Reckoned: once as events, once as rows.
+        Ok(((decoded, told), 2 * message.len()))
+    });
+    let ((decoded, events), room) = decoding.await?;
     let items = |refused: Vec<Refused>| refused.into_iter().map(Item::from).collect();
     let mut told = Told {
         stored: decoded.events.len() as u64,
@@ -120,7 +121,7 @@ async fn tell(
         links: decoded.links.into_iter().map(|link| link.url).collect(),
     };
     if let Some(events) = events? {
-        for unfit in events.store(&feeds, &Arc::new(caller.0)).await? {
+        for unfit in events.store(&feeds, &Arc::new(caller.0), Some(&room)).await? {
             told.stored = told.stored.saturating_sub(unfit.rows);
             told.dropped += unfit.rows;
             told.refused.push(Item { item: 0, why: unfit.why });

@@ -13,7 +13,7 @@ use benteng_telemetry::{Decoded, Micros};
 use http::{HeaderMap, StatusCode, header};
 use serde_json::json;
 
-use super::arrival::{Sent, blocking, read};
+use super::arrival::{Sent, read};
 use super::telemetry::{Dropped, SCHEMA, store};
 use crate::ApiError;
 use crate::caller::Caller;
@@ -28,14 +28,15 @@ async fn take(
     caller: Caller,
     decode: Decode,
     encoding: Encoding,
-    sent: &Sent,
+    sent: Sent,
 ) -> Result<Dropped, ApiError> {
-    let (message, arrived) = (sent.body.clone(), sent.arrived);
-    let decoded = blocking(move || decode(&message, encoding, arrived)).await?.map_err(|e| match e {
-        OtlpError::TooLarge => ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", e),
-        OtlpError::Malformed | OtlpError::Json(_) => ApiError::bad_request(e),
-    })?;
-    store(feeds, caller, SCHEMA, sent, decoded).await
+    let decoding = sent.rows(move |message, arrived| match decode(message, encoding, arrived) {
+        Ok(decoded) => Ok((decoded, ())),
+        Err(e @ OtlpError::TooLarge) => Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", e)),
+        Err(e @ (OtlpError::Malformed | OtlpError::Json(_))) => Err(ApiError::bad_request(e)),
+    });
+    let (brought, ()) = decoding.await?;
+    store(feeds, caller, SCHEMA, brought).await
 }
 
 /// An export over HTTP. Source: OpenTelemetry specification, "OTLP/HTTP Response".
@@ -65,7 +66,7 @@ pub(super) async fn export(
         }
     };
     let sent = read(&feeds, &caller, &headers, body).await?;
-    let Dropped { rows, why } = take(&feeds, caller, decode, encoding, &sent).await?;
+    let Dropped { rows, why } = take(&feeds, caller, decode, encoding, sent).await?;
     Ok(match encoding {
         Encoding::Json if rows == 0 => Json(json!({})).into_response(),
         Encoding::Json => {

@@ -1,6 +1,8 @@
 //! Doors for senders that never stop, under `/ingest`: line protocol, remote write, and OTLP (`otlp`). Each is answered
 //! in the words of its protocol: what a retry helps against is 429 or 503, all else is told once.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
@@ -8,14 +10,13 @@ use axum::routing::{get, post};
 use axum::{Json, Router};
 use benteng_identity::{Action, Resource};
 use benteng_ingest::Feeds;
-use benteng_telemetry::Decoded;
 use benteng_telemetry::line::{self, Precision};
 use benteng_telemetry::remote_write::{self, RemoteWriteError};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::arrival::{self, BODY_MAX, Sent, blocking, read};
+use super::arrival::{BODY_MAX, Brought, read};
 use super::otlp;
 use crate::ApiError;
 use crate::body::whole;
@@ -47,13 +48,12 @@ pub(super) async fn store(
     feeds: &Feeds,
     caller: Caller,
     schema: &str,
-    sent: &Sent,
-    decoded: Decoded,
+    Brought { decoded, key, room }: Brought,
 ) -> Result<Dropped, ApiError> {
     let refused = decoded.dropped();
     let lines = decoded.refused.into_iter().map(|refused| format!("line {}: {}", refused.at, refused.why));
     let schema = schema.split('/').next().filter(|name| !name.is_empty()).unwrap_or(SCHEMA);
-    let unfit = arrival::store(feeds, caller, schema, sent, decoded.tables).await?;
+    let unfit = feeds.store_within(&Arc::new(caller.0), schema, key, decoded.tables, Some(&room)).await?;
     let rows = refused + unfit.iter().map(|unfit| unfit.rows).sum::<u64>();
     let tables = unfit.into_iter().map(|unfit| format!("{}: {}", unfit.table, unfit.why));
     let why: Vec<String> = lines.chain(tables).take(10).collect();
@@ -82,10 +82,10 @@ async fn write_lines(
         .ok_or_else(|| ApiError::bad_request("the parameter `precision` is ns, us, ms or s"))?;
     let mut sent = read(feeds, &caller, headers, body).await?;
     sent.unit.clone_from(&about.precision);
-    let (lines, arrived) = (sent.body.clone(), sent.arrived);
-    let decoded = blocking(move || line::decode(&lines, precision, arrived)).await?;
+    let (brought, ()) =
+        sent.rows(move |lines, arrived| Ok((line::decode(lines, precision, arrived), ()))).await?;
     let schema = if about.db.is_empty() { &about.bucket } else { &about.db };
-    match store(feeds, caller, schema, &sent, decoded).await? {
+    match store(feeds, caller, schema, brought).await? {
         Dropped { rows: 0, .. } => Ok(StatusCode::NO_CONTENT),
         Dropped { why, .. } => Err(ApiError::bad_request(why)),
     }
@@ -169,8 +169,23 @@ async fn ping() -> StatusCode {
     StatusCode::NO_CONTENT
 }
 
+/// Prometheus drops what is answered with 429, unless `retry_on_http_429` is set; after 503 it must send again.
 async fn remote_write(
     State(feeds): State<Feeds>,
+    caller: Caller,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    write_samples(feeds, caller, headers, body).await.map_err(|mut e| {
+        if e.status == StatusCode::TOO_MANY_REQUESTS {
+            e.status = StatusCode::SERVICE_UNAVAILABLE;
+        }
+        e
+    })
+}
+
+async fn write_samples(
+    feeds: Feeds,
     caller: Caller,
     headers: HeaderMap,
     body: Body,
@@ -181,18 +196,23 @@ async fn remote_write(
         .unwrap_or_default()
         .to_owned();
     let sent = read(&feeds, &caller, &headers, body).await?;
-    let packed = sent.body.clone();
-    let written =
-        blocking(move || remote_write::decode(&kind, &packed, BODY_MAX)).await?.map_err(|e| match e {
+    let decoding = sent.rows(move |packed, _| {
+        let written = remote_write::decode(&kind, packed, BODY_MAX).map_err(|e| match e {
             RemoteWriteError::Unsupported(_) => {
                 ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "unsupported", e)
             }
             RemoteWriteError::TooLarge { .. } => ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", e),
             RemoteWriteError::Snappy | RemoteWriteError::Malformed => ApiError::bad_request(e),
         })?;
-    let counts =
-        [("samples", written.samples), ("histograms", written.histograms), ("exemplars", written.exemplars)];
-    let mut response = match store(&feeds, caller, SCHEMA, &sent, written.decoded).await? {
+        let counts = [
+            ("samples", written.samples),
+            ("histograms", written.histograms),
+            ("exemplars", written.exemplars),
+        ];
+        Ok((written.decoded, counts))
+    });
+    let (brought, counts) = decoding.await?;
+    let mut response = match store(&feeds, caller, SCHEMA, brought).await? {
         Dropped { rows: 0, .. } => StatusCode::NO_CONTENT.into_response(),
         Dropped { why, .. } => ApiError::bad_request(why).into_response(),
     };

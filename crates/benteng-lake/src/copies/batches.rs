@@ -22,7 +22,7 @@ use datafusion::physical_plan::unnest::{ListUnnest, UnnestExec};
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
 use futures::{StreamExt, stream};
 
-use super::{Room, weight};
+use super::{PlanRoom, weight};
 
 /// Rows that are weighed together before any is by itself.
 const BLOCK: usize = 64;
@@ -33,7 +33,7 @@ type Keys = Vec<Arc<dyn PhysicalExpr>>;
 type Look = Arc<dyn Fn(RecordBatch) -> Result<Vec<RecordBatch>> + Send + Sync>;
 
 /// The same plan. `batch_size`: rows that operators make at a time.
-pub(super) fn weighed(plan: Plan, room: &Arc<Room>, batch_size: usize) -> Result<Plan> {
+pub(super) fn weighed(plan: Plan, room: &Arc<PlanRoom>, batch_size: usize) -> Result<Plan> {
     // An only child is visited right after its parent.
     let mut above: Option<Vec<usize>> = None;
     let node = |plan: Plan| -> Result<Transformed<Plan>> {
@@ -89,7 +89,12 @@ fn passed_on(plan: &Plan) -> Option<Vec<usize>> {
 /// For the two sides of a join; `None`: it is none, or copies nothing long. The left side is read whole before the right.
 /// Copies that are only looked at are made for a piece of the right side at a time. Those that go on are gathered into
 /// whole batches again, and must fit. `passed`: what [`passed_on`] says of the operator above.
-fn joined(plan: &Plan, passed: Option<&[usize]>, room: Arc<Room>, batch_size: usize) -> Option<Vec<Look>> {
+fn joined(
+    plan: &Plan,
+    passed: Option<&[usize]>,
+    room: Arc<PlanRoom>,
+    batch_size: usize,
+) -> Option<Vec<Look>> {
     let left = plan.children().first()?.schema();
     let mut keys = (Keys::new(), Keys::new());
     let cross = plan.is::<CrossJoinExec>();
@@ -202,7 +207,7 @@ fn hashes(keys: &[Arc<dyn PhysicalExpr>], batch: &RecordBatch) -> Result<Vec<u64
 }
 
 /// The other columns are copied for each element: for a batch of them at a time, but for all of one row at once.
-fn unnested(unnest: &UnnestExec, room: Arc<Room>, batch_size: usize) -> Look {
+fn unnested(unnest: &UnnestExec, room: Arc<PlanRoom>, batch_size: usize) -> Look {
     let lists = unnest.list_column_indices().to_vec();
     Arc::new(move |batch: RecordBatch| -> Result<Vec<RecordBatch>> {
         let others = batch.columns().iter().enumerate().filter(|(at, column)| {
@@ -307,7 +312,7 @@ mod tests {
         let long = Arc::new(StringArray::from(vec!["x".repeat(1_000_000)]));
         let keys: ArrayRef = Arc::new(DictionaryArray::new(Int32Array::from(vec![0; 128]), long));
         let views = cast(&keys, &DataType::Utf8View).expect("casts");
-        let room = Arc::new(Room { bytes: 0, held: Mutex::default() });
+        let room = Arc::new(PlanRoom { bytes: 0, held: Mutex::default() });
         for column in [keys, views] {
             let batch = RecordBatch::try_from_iter([("s", column)]).expect("batch");
             let schema = batch.schema();

@@ -21,13 +21,13 @@ use datafusion::physical_expr::PhysicalExpr;
 use datafusion::physical_expr::expressions::{BinaryExpr, Column};
 use datafusion::scalar::ScalarValue;
 
-use super::{Room, weight};
+use super::{PlanRoom, weight};
 
 /// Bytes of a constant that is copied unweighed.
 const SHORT_MAX: usize = 1 << 10;
 
 /// The same plan, with the same names and types.
-pub(super) fn weighed(plan: LogicalPlan, room: &Arc<Room>) -> Result<LogicalPlan> {
+pub(super) fn weighed(plan: LogicalPlan, room: &Arc<PlanRoom>) -> Result<LogicalPlan> {
     use LogicalPlan::{Aggregate, Filter, Join, Projection, Sort, Window};
     let node = |plan: LogicalPlan| -> Result<Transformed<LogicalPlan>> {
         if !matches!(plan, Projection(_) | Filter(_) | Aggregate(_) | Sort(_) | Window(_) | Join(_)) {
@@ -52,7 +52,7 @@ pub(super) fn weighed(plan: LogicalPlan, room: &Arc<Room>) -> Result<LogicalPlan
 /// Rewrites the expressions of one operator.
 struct Scales {
     input: DFSchema,
-    room: Arc<Room>,
+    room: Arc<PlanRoom>,
 }
 
 impl Scales {
@@ -163,7 +163,7 @@ enum Kind {
 struct Weighed {
     kind: Kind,
     signature: Signature,
-    room: Arc<Room>,
+    room: Arc<PlanRoom>,
 }
 
 impl Weighed {

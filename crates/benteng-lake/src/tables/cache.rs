@@ -17,7 +17,7 @@ use roaring::RoaringTreemap;
 
 use super::avro::{self, Content};
 use super::paths::weigh_paths;
-use super::room::Room;
+use super::room::ListRoom;
 use crate::{Error, Result};
 
 /// The longest metadata file or manifest that is read.
@@ -60,11 +60,6 @@ impl Cache {
         Cache(moka::sync::Cache::builder().max_capacity(bytes).weigher(weigh).build())
     }
 
-    /// As much as all queries have, of which the cache gets a quarter.
-    pub(crate) fn room(&self) -> Room {
-        Room::new(self.0.policy().max_capacity().unwrap_or_default().saturating_mul(4))
-    }
-
     fn keep(&self, file: &File, bytes: usize, kept: Kept) {
         let weight = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.0.insert(alone(file), (weight, kept));
@@ -103,7 +98,7 @@ impl Cache {
         &self,
         file: &File,
         of: &ManifestFile,
-        room: &Room,
+        room: &ListRoom,
     ) -> Result<Arc<Vec<ManifestEntry>>> {
         if let Some((weight, Kept::Manifest(entries))) = self.0.get(&alone(file)) {
             room.take(weight.into())?;

@@ -15,7 +15,7 @@ use iceberg::spec::{ManifestContentType, ManifestEntry, ManifestFile, TableMetad
 use super::cache::Cache;
 use super::decoded::Chunks;
 use super::jobs::{Jobs, Live};
-use super::room::Room;
+use super::room::ListRoom;
 use super::turns::Turns;
 use super::work::{Own, Work};
 use crate::{Error, Result, Viewer};
@@ -35,6 +35,8 @@ pub(crate) struct Inner {
     pub(crate) host: Host,
     pub(crate) objects: Objects,
     pub(crate) group: Group,
+    /// Bytes of memory for all queries together.
+    memory: u64,
     pub(crate) cache: Cache,
     pub(crate) chunks: Chunks,
     pub(crate) turns: Turns,
@@ -49,14 +51,22 @@ impl std::fmt::Debug for Tables {
 }
 
 impl Tables {
-    /// Over the object layer and the site's state; `cache`: bytes for metadata, manifests and footers; `chunks`: for
-    /// decoded column chunks.
-    pub(crate) fn new(host: &Host, objects: Objects, group: Group, cache: u64, chunks: usize) -> Tables {
+    /// Over the object layer and the site's state; `memory`: bytes for all queries; `cache`: for metadata, manifests and
+    /// footers; `chunks`: for decoded column chunks.
+    pub(crate) fn new(
+        host: &Host,
+        objects: Objects,
+        group: Group,
+        memory: u64,
+        cache: u64,
+        chunks: usize,
+    ) -> Tables {
         let (host, cache, chunks) = (host.clone(), Cache::new(cache), Chunks::new(chunks));
         Tables(Arc::new(Inner {
             host,
             objects,
             group,
+            memory,
             cache,
             chunks,
             turns: Turns::default(),
@@ -258,15 +268,15 @@ impl Table {
     }
 
     /// Room for who holds the entries of many manifests at once.
-    pub(crate) fn room(&self) -> Room {
-        self.catalog.tables.0.cache.room()
+    pub(crate) fn room(&self) -> ListRoom {
+        ListRoom::new(self.catalog.tables.0.memory)
     }
 
     /// As [`Table::entries`]. Errors: `NotSupported`: there is no room for them.
     pub(crate) async fn entries_within(
         &self,
         manifest: &ManifestFile,
-        room: &Room,
+        room: &ListRoom,
     ) -> Result<Arc<Vec<ManifestEntry>>> {
         let file = self.file(&manifest.manifest_path)?;
         self.catalog.tables.0.cache.manifest(&file, manifest, room).await

@@ -308,7 +308,11 @@ fn packed(arrived: &[Arrived]) -> Result<Bytes> {
     };
     let plain = written().map_err(DataFusionError::from)?;
     if plain.len() > BATCH_MAX {
-        let why = format!("{} rows take {} bytes, at most {BATCH_MAX} fit", batch.num_rows(), plain.len());
+        let why = format!(
+            "{} rows take {} bytes, at most {BATCH_MAX} fit; send fewer rows at once",
+            batch.num_rows(),
+            plain.len()
+        );
         return Err(Error::BadArgument(why));
     }
     Ok(lz4_flex::compress_prepend_size(&plain).into())

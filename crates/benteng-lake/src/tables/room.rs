@@ -8,12 +8,12 @@ use crate::{Error, Result};
 /// Bytes that a node with little memory for queries allows all the same.
 const LEAST: u64 = 1 << 30;
 
-/// Bytes that are left.
-pub(crate) struct Room(AtomicU64);
+/// Bytes that are left to one reader of a table's lists of files and of deleted rows.
+pub(crate) struct ListRoom(AtomicU64);
 
-impl Room {
-    pub(super) fn new(bytes: u64) -> Room {
-        Room(AtomicU64::new(bytes.max(LEAST)))
+impl ListRoom {
+    pub(super) fn new(bytes: u64) -> ListRoom {
+        ListRoom(AtomicU64::new(bytes.max(LEAST)))
     }
 
     /// Errors: `NotSupported`: not so many are left.
@@ -34,7 +34,7 @@ mod tests {
 
     #[test]
     fn i7_room_runs_out_and_stays_so() {
-        let room = Room::new(0);
+        let room = ListRoom::new(0);
         assert_eq!(
             [LEAST - 1, 1, u64::MAX, 1].map(|bytes| room.take(bytes).is_ok()),
             [true, true, false, false]

@@ -92,6 +92,9 @@ impl Tables {
 impl Catalog {
     /// Whether a schema is called as an agency that has users, and this user is none of them nor manages all schemas. A user
     /// is of the agency that it was created with; a producer also of the one whose name it has.
+    ///
+    /// A deleted user is no stranger: nobody reads under that name, and whoever inherits it is judged anew. Else deliveries
+    /// would end when the administrator leaves who made the schema.
     pub fn is_stranger(&self, user: &str, schema: &str) -> Result<bool> {
         let is_it = |name: &str| name.replace('-', "_").to_ascii_lowercase() == schema;
         let belongs = |name: &str, row: &UserRow| {

@@ -100,6 +100,10 @@ fn flow_sample(agent: &Agent, mut rest: &[u8], expanded: bool, batch: &mut Batch
         };
     }
     let length = length?;
+    let Some(bytes) = i64::from(length).checked_mul(rate.into()) else {
+        batch.refuse("a packet's length times its sampling rate is beyond 9.2e18; check the rate");
+        return Some(());
+    };
     batch.flows.push(&Flow {
         time: Some(agent.arrived),
         start: Some(agent.arrived),
@@ -108,7 +112,7 @@ fn flow_sample(agent: &Agent, mut rest: &[u8], expanded: bool, batch: &mut Batch
         domain: Some(agent.domain.into()),
         format: Some("sflow"),
         vlan: flow.vlan.or(vlan.map(i64::from)),
-        bytes: Some(i64::from(length).saturating_mul(rate.into())),
+        bytes: Some(bytes),
         packets: Some(rate.into()),
         bytes_raw: Some(length.into()),
         packets_raw: Some(1),

@@ -159,6 +159,20 @@ fn an_unknown_or_broken_record_of_sflow_takes_nothing_with_it() {
 }
 
 #[test]
+fn a_sample_of_sflow_whose_bytes_overflow_is_refused_alone() {
+    let mut words = vec![0, 5, 0, 1, 0x0a02, 9, 0, 0, 0, 1, 0, 1, 0, 2];
+    // Both the rate and the packet's length.
+    for [high, low] in [[0xffff, 0xffff], [0, 100]] {
+        words.extend([0, 1, 0, 72, 0, 7, 0, 1, high, low, 0, 0, 0, 0, 0, 3, 0, 2, 0, 1]);
+        words.extend([0, 3, 0, 32, high, low, 0, 6, 0x0a01, 1, 0x0a01, 2, 0, 443, 0, 5_000, 0, 0, 0, 0]);
+    }
+    let decoded = Templates::default().decode(router(), &bytes(&words), NOW);
+    assert_eq!(column(&decoded, "bytes"), ["10000"]);
+    assert_eq!(decoded.dropped(), 1);
+    assert!(decoded.refused[0].why.contains("check the rate"));
+}
+
+#[test]
 fn what_is_no_flow_is_refused_with_a_reason() {
     for (datagram, words) in [
         (&b""[..], "empty"),

@@ -12,7 +12,7 @@ use axum::routing::post;
 use benteng_identity::{Action, Resource};
 use benteng_ingest::Feeds;
 use benteng_telemetry::otlp::{self, Encoding};
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes};
 use http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use http_body_util::{BodyExt, Full};
 use tonic::{Code, Status};
@@ -20,8 +20,8 @@ use tonic::{Code, Status};
 use super::{Decode, Dropped, take};
 use crate::ApiError;
 use crate::caller::Caller;
-use crate::routes::arrival::{BODY_MAX, Packing, Sent, gather, request_key, too_large};
-use crate::routes::buckets::incoming;
+use crate::door::CALLS_MAX;
+use crate::routes::arrival::{BODY_MAX, Coming, Packing, Sent, UNCOUNTED, request_key, too_large};
 
 /// What stands before a message: whether it is packed, and its length.
 const HEAD: usize = 5;
@@ -60,7 +60,7 @@ async fn call(
     let exporting = async {
         let caller = caller?;
         let sent = read(&feeds, &caller, &headers, body).await?;
-        take(&feeds, caller, decode, Encoding::Protobuf, &sent).await
+        take(&feeds, caller, decode, Encoding::Protobuf, sent).await
     };
     match tokio::time::timeout(patience(&headers), exporting).await {
         Ok(Ok(Dropped { rows, why })) => done(&otlp::answer(rows, &why)),
@@ -91,22 +91,22 @@ fn patience(headers: &HeaderMap) -> Duration {
     told.unwrap_or(WITHIN).min(WITHIN)
 }
 
-/// Reads the message of a call. There is room for it before it is read.
+/// Reads the message of a call.
 async fn read(feeds: &Feeds, caller: &Caller, headers: &HeaderMap, body: Body) -> Result<Sent, ApiError> {
     caller.may(Action::RunSql, Resource::Site)?;
-    let (mut body, mut all) = (incoming(body), BytesMut::new());
-    gather(&mut body, &mut all, HEAD).await?;
-    let (packing, length) = head(&all, headers.get("grpc-encoding").map(HeaderValue::as_bytes))?;
-    let room = packing.room(feeds, Some(length)).await?;
+    let mut coming = Coming::new(feeds, caller, body, UNCOUNTED / CALLS_MAX as usize);
+    coming.gather(HEAD).await?;
+    let (packing, length) = head(&coming.all, headers.get("grpc-encoding").map(HeaderValue::as_bytes))?;
     // One byte more: whoever sends two messages is told so.
-    gather(&mut body, &mut all, HEAD + length + 1).await?;
-    if all.len() != HEAD + length {
+    coming.gather(HEAD + length + 1).await?;
+    if coming.all.len() != HEAD + length {
         return Err(ApiError::bad_request(
             "an export is one whole message; this one is cut off, or more follows",
         ));
     }
     caller.still_stands().await?;
-    Sent::new(packing, all.split_off(HEAD).freeze(), request_key(caller, headers), room).await
+    coming.all.advance(HEAD);
+    Ok(coming.end(packing, request_key(caller, headers)))
 }
 
 /// How a message is sent, and its length.
