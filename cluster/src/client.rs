@@ -111,6 +111,9 @@ impl Client {
             let certs = reqwest::Certificate::from_pem_bundle(&pem)
                 .with_context(|| format!("{} holds no PEM certificates", path.display()))?;
             http = http.tls_certs_only(certs);
+        } else if base.scheme() == "http" {
+            // None is needed, and a machine that has none would get no client.
+            http = http.tls_certs_only([]);
         }
         Ok(Client { base, login, http: http.build().context("cannot set up the HTTP client")? })
     }

@@ -1,12 +1,13 @@
 //! Small files of a node: written whole or not at all, durable, and private where they hold secrets.
 
 use std::io::Write;
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use benteng_host::random_array;
 use benteng_host::real::{SystemEntropy, create_dir_all};
+use nix::unistd::{Uid, User};
 
 /// Who may read a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +65,11 @@ pub(crate) fn create_private_dir(path: &Path) -> Result<()> {
 /// Reads a file that holds a secret; one that others may read is refused.
 pub(crate) fn read_secret(path: &Path) -> Result<zeroize::Zeroizing<String>> {
     let meta = std::fs::metadata(path).with_context(|| format!("cannot read {}", path.display()))?;
-    if meta.permissions().mode() & 0o077 != 0 {
+    // systemd lets a service read its credentials by an ACL, which shows in the bits of the group (acl(5)).
+    let handed =
+        std::env::var_os("CREDENTIALS_DIRECTORY").is_some_and(|dir| path.parent() == Some(Path::new(&dir)));
+    let forbidden = if handed && (meta.uid(), meta.gid()) == (0, 0) { 0o037 } else { 0o077 };
+    if meta.permissions().mode() & forbidden != 0 {
         bail!(
             "{0} holds a secret, and others than its owner may read it; run: chmod 600 {0}",
             path.display()
@@ -72,6 +77,20 @@ pub(crate) fn read_secret(path: &Path) -> Result<zeroize::Zeroizing<String>> {
     }
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     Ok(zeroize::Zeroizing::new(text))
+}
+
+/// Refuses root where the first of `paths` that is there is another user's, who could not open what root leaves.
+pub(crate) fn refuse_root(paths: &[&Path]) -> Result<()> {
+    let found = paths.iter().find_map(|path| Some((path, Uid::from_raw(path.metadata().ok()?.uid()))));
+    let Some((path, owner)) = found.filter(|(_, owner)| Uid::effective().is_root() && !owner.is_root())
+    else {
+        return Ok(());
+    };
+    let advice = match User::from_uid(owner) {
+        Ok(Some(user)) => format!("put `runuser -u {} --` before this command", user.name),
+        _ => format!("run this command as user {owner}"),
+    };
+    bail!("{} belongs to a user who could not open the files that root leaves; {advice}", path.display())
 }
 
 /// A directory held by this process; released when dropped, or when the process dies.

@@ -21,6 +21,7 @@ mod output; // what commands print
 mod renewal; // certificates before they end
 mod server; // one node, from start to stop
 mod tls; // certificates of the doors
+mod trust; // whose certificates a command believes
 mod unseal; // where the root key comes from
 
 use std::process::ExitCode;

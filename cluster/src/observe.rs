@@ -28,6 +28,12 @@ const ALARMS: [&str; 8] = [
     "benteng_objects_scrub_segments_found_total",
     "benteng_raft_log_scrub_found_total",
 ];
+/// Counters of rare work that the dashboard shows: as none, not as unknown.
+const RARE: [&str; 3] = [
+    "benteng_objects_chunks_evicted_total",
+    "benteng_objects_chunks_filled_total",
+    "benteng_objects_chunks_repaired_total",
+];
 
 /// Installs the recorder for the whole process; again is the same as once.
 pub(crate) fn install() -> Result<()> {
@@ -51,7 +57,7 @@ pub(crate) fn install() -> Result<()> {
         })
         .context("no thread for the upkeep of metrics")?;
     describe();
-    for name in ALARMS {
+    for name in ALARMS.into_iter().chain(RARE) {
         metrics::counter!(name).increment(0);
     }
     // So are wrong passwords and keys, under the labels that their doors give them.
@@ -60,6 +66,7 @@ pub(crate) fn install() -> Result<()> {
     }
     metrics::counter!("benteng_s3_requests_total", "operation" => "Unsupported", "status" => "403")
         .increment(0);
+    metrics::gauge!("benteng_sql_sessions").increment(0.0);
     // No counter outlives an abort: that this changes is all that a scrape sees of one.
     metrics::gauge!("benteng_process_start_time_seconds").set(UNIX_EPOCH.elapsed().unwrap_or_default());
     Ok(())

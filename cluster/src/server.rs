@@ -1,6 +1,8 @@
 //! One node, from start to stop: `server`, `node-child`, and their preparation by `init` and `join`.
 
 use std::convert::Infallible;
+use std::io::ErrorKind;
+use std::net::UdpSocket;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -14,8 +16,8 @@ use tokio::sync::oneshot;
 use crate::admin::Privileged;
 use crate::cli::Global;
 use crate::client::Client;
-use crate::config::{self, Config};
-use crate::files::hold;
+use crate::config::{self, Config, ListenSection};
+use crate::files::{hold, refuse_root};
 use crate::formation::{self, Formation};
 use crate::node::{Ended, Node};
 use crate::{log, output, unseal};
@@ -44,7 +46,7 @@ pub(crate) async fn run(file: &Path, mode: Mode) -> Result<ExitCode> {
         nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL)
             .context("cannot bind to the parent")?;
     }
-    let config = config::load(Some(file))?;
+    let config = own_config(file)?;
     log::init(&config.log.filter, config.log.format, Some(config.node.name.clone()))?;
     // Signals first: one that comes during a long start must not kill an open store.
     let stop = Stop::new(mode)?;
@@ -56,6 +58,14 @@ pub(crate) async fn run(file: &Path, mode: Mode) -> Result<ExitCode> {
             Err(error)
         }
     }
+}
+
+/// The configuration of a node in whose directory this process is going to write.
+fn own_config(file: &Path) -> Result<Config> {
+    let config = config::load(Some(file))?;
+    // Who has run the node so far owns its lock, whoever may own the mount beneath.
+    refuse_root(&[&config.node.data_dir.join("lock"), &config.node.data_dir])?;
+    Ok(config)
 }
 
 async fn serve(config: &Config, mode: Mode, mut stop: Stop, reload: Reload<'_>) -> Result<()> {
@@ -76,13 +86,17 @@ async fn serve(config: &Config, mode: Mode, mut stop: Stop, reload: Reload<'_>) 
     };
     raise_descriptors(config.limits.connections);
     tracing::info!(node = formation.node, site = %formation.site, version = env!("CARGO_PKG_VERSION"), "node starts");
+    let start = async {
+        wait_for_addresses(&config.listen).await;
+        Node::start(config, root, formation, privileged).await
+    };
     let node = tokio::select! {
         biased;
         why = stop.wanted() => {
             tracing::info!(why, "node stops before it served");
             return Ok(());
         }
-        node = Box::pin(Node::start(config, root, formation, privileged)) => node?,
+        node = Box::pin(start) => node?,
     };
     let doors = node.doors();
     tracing::info!(s3 = doors.s3, http = doors.http, sql = doors.sql, rpc = doors.rpc, "node serves");
@@ -103,6 +117,34 @@ async fn serve(config: &Config, mode: Mode, mut stop: Stop, reload: Reload<'_>) 
         tracing::warn!("node did not stop in time; the log is replayed at the next start");
     }
     Ok(())
+}
+
+/// After a power cut a machine is back before its switch, and has no address until then. A node that ended for that
+/// would soon not be started again.
+async fn wait_for_addresses(listen: &ListenSection) {
+    let ListenSection { s3, http, sql, flight, rpc, otlp, syslog, syslog_tls, flow, trap } = listen;
+    for door in [rpc, s3, http, sql, flight, otlp, syslog, syslog_tls, flow, trap] {
+        let mut seconds = 0_u64;
+        while !door.is_empty() && lacks(door).await {
+            if seconds.is_multiple_of(60) {
+                tracing::error!(
+                    listen = door,
+                    "node waits until this machine has its address; look at network and DNS, or correct [listen]"
+                );
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            seconds += 1;
+        }
+    }
+}
+
+/// Whether a door's name is unknown, or its address is not this machine's. All other failures are told by the door.
+async fn lacks(door: &str) -> bool {
+    let Ok(mut found) = tokio::net::lookup_host(door).await else { return true };
+    found.all(|mut address| {
+        address.set_port(0);
+        UdpSocket::bind(address).is_err_and(|e| e.kind() == ErrorKind::AddrNotAvailable)
+    })
 }
 
 /// Sockets and files of a node are many more than the thousand that a shell allows by default: what the machine
@@ -215,7 +257,7 @@ fn parent() -> Result<oneshot::Receiver<()>> {
 
 /// `benteng init`.
 pub(crate) fn init(file: &Path) -> Result<()> {
-    let config = config::load(Some(file))?;
+    let config = own_config(file)?;
     let host = real::host();
     // First: a fresh root key where the site's is missing would be taken for it.
     formation::refuse_formed(&config)?;
@@ -234,7 +276,7 @@ pub(crate) fn init(file: &Path) -> Result<()> {
     output::print(&format!(
         "Site {} is prepared; this is its first node.\n\n\
          1. Keep a copy of the root key in a safe place, away from the nodes: without it every byte is lost.\n\
-         2. Start the node:  benteng server --config {}\n\
+         2. Start the node, by systemd or by hand:  benteng server --config {}\n\
          3. Create the first administrator with the token below; it is void once there is one:\n\n   \
          {ca}BENTENG_ADMIN_URL={} BENTENG_ADMIN_TOKEN={} benteng user create NAME --role admin\n\n\
          {note}4. From then on commands take BENTENG_ADMIN_USER and BENTENG_ADMIN_PASSWORD from the environment.\n",
@@ -247,7 +289,7 @@ pub(crate) fn init(file: &Path) -> Result<()> {
 
 /// `benteng recover`.
 pub(crate) async fn recover(file: &Path, accept_loss: bool) -> Result<()> {
-    let config = config::load(Some(file))?;
+    let config = own_config(file)?;
     log::init(&config.log.filter, config.log.format, Some(config.node.name.clone()))?;
     let Some(formation) = Formation::load(&config)? else {
         bail!("{} belongs to no site; there is nothing to recover", config.node.data_dir.display());
@@ -269,7 +311,7 @@ pub(crate) async fn recover(file: &Path, accept_loss: bool) -> Result<()> {
     let epoch = crate::node::recover(&config, unseal::open(&config)?, &formation).await?;
     formation.keep_epoch(&config, &root, epoch)?;
     output::print(&format!(
-        "Node {node} is the only node of its site now (recovery epoch {epoch}). Start it:  benteng server --config {}\n\
+        "Node {node} is the only node of its site now (recovery epoch {epoch}). Start it, by systemd or by hand:  benteng server --config {}\n\
          Then `benteng site doctor` says what is lost, and `benteng node add` brings the site back to three nodes.\n\
          The other nodes are refused from now on: wipe their disks before they join again.\n",
         file.display()
@@ -284,7 +326,7 @@ pub(crate) fn admin_url(config: &Config) -> String {
 
 /// `benteng join`.
 pub(crate) async fn join(global: &Global, file: &Path, token: String, replaces: Option<u64>) -> Result<()> {
-    let config = config::load(Some(file))?;
+    let config = own_config(file)?;
     let token = if token == "-" {
         std::io::read_to_string(std::io::stdin()).context("cannot read the token from standard input")?
     } else {
@@ -294,7 +336,7 @@ pub(crate) async fn join(global: &Global, file: &Path, token: String, replaces: 
     let client = Client::find(global)?;
     let formed = formation::join(&config, &root, &client, token.trim(), replaces).await?;
     output::print(&format!(
-        "This is node {} of site {} now. Start it:  benteng server --config {}\n",
+        "This is node {} of site {} now. Start it, by systemd or by hand:  benteng server --config {}\n",
         formed.node,
         formed.site,
         file.display()

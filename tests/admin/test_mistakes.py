@@ -1,6 +1,7 @@
 """What an operator may well do: replace or remove the wrong node, move too much aside, give a machine another address."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -32,11 +33,52 @@ def serves(node):
     assert node.s3().get_object(Bucket="arsip", Key="only")["Body"].read() == BODY
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can make this mistake")
+def test_root_leaves_no_files_in_the_directory_of_another_user(site):
+    node = site.nodes["first"]
+    node.end()
+    subprocess.run(["chown", "-R", "nobody", node.data_dir], check=True)
+    for words in (["recover", "--accept-loss"], ["server"]):
+        assert "runuser -u nobody --" in site.run(*words, "--config", str(node.file), via=node, code=1)
+    assert {path.owner() for path in node.data_dir.rglob("*")} == {"nobody"}
+
+
+@pytest.mark.parametrize("host", ["198.51.100.77", "node.invalid"])
+def test_a_node_waits_for_an_address_that_its_machine_lacks(site, host):
+    node = site.nodes["first"]
+    node.end()
+    node.env = {"BENTENG_LISTEN__S3": f"{host}:7400"}
+    node.start()
+    until("a word of it", lambda: node.is_ready() or "waits until this machine has its address" in node.said())
+    process = node.process
+    node.end(signal.SIGTERM)
+    assert process.returncode == 0
+
+
+def test_sql_goes_to_the_site_that_other_commands_go_to(site):
+    site.env |= {"PGHOST": "", "PGUSER": "", "PGPASSWORD": "", "PGPORT": str(site.nodes["first"].ports["sql"])}
+    assert site.json("sql", "-c", "SELECT name FROM system.nodes") == [{"name": "first"}]
+    assert "at 127.0.0.2:" in site.run("table", "list", "--site", "http://127.0.0.2:7401", code=1)
+
+
+def test_a_machine_that_trusts_nobody_reaches_a_door_without_tls(site):
+    site.env |= {"SSL_CERT_FILE": "/dev/null", "SSL_CERT_DIR": "/nowhere"}
+    assert site.node("first")
+
+
 def stretch(segment):
     """Some bytes from where the middle of a segment's first chunk is."""
     with open(segment, "rb") as file:
         file.seek(len(BODY) // 2)
         return file.read(64)
+
+
+def rot(node):
+    """Flips a bit of the one chunk. Other segments are empty there."""
+    [segment] = [path for path in (node.data_dir / "chunks").glob("*.seg") if any(stretch(path))]
+    with open(segment, "r+b") as file:
+        file.seek(len(BODY) // 2)
+        file.write(bytes([stretch(segment)[0] ^ 1]))
 
 
 def test_s8_the_only_node_gets_new_hardware(site):
@@ -59,6 +101,31 @@ def test_s8_the_second_of_two_is_lost_and_the_refusal_says_the_way(site):
     site.add("fresh")
     site.whole(2)
     serves(site.nodes["fresh"])
+
+
+def test_s8_the_second_of_two_is_lost_with_a_last_copy_and_the_refusal_says_the_way(site):
+    site.grown("second")
+    first, second = site.nodes.values()
+    first.s3().put_object(Bucket="arsip", Key="small", Body=b"isi")
+    second.end()
+    rot(first)
+    site.run("scrub", "run", "--node", "first")
+    until("the finding", lambda: site.json("site", "status")["chunks_one_copy"] == 1)
+    remove = ["node", "remove", "2", "--accept-one-voter"]
+    advice = until("a refusal", lambda: re.search(r"`benteng (recover .*?)`.*", site.run(*remove, code=1)), 30)
+    assert '"arsip/only"' in advice[0]
+    assert "room of deleted small objects" in site.run("site", "doctor", code=1)
+    first.end(signal.SIGTERM)
+    site.run(*(word.replace("FILE", str(first.file)) for word in advice[1].split()), via=first)
+    first.start()
+    until("the survivor", first.is_ready)
+    said = site.run("site", "doctor", code=1)
+    assert '"arsip/only"' in said and "no node can be removed" in said and "PUT again" in said, said
+    until("the object from its backup", lambda: writes(first, "only"), 60)
+    until("nothing is lost", lambda: site.json("site", "status")["chunks_no_copy"] == 0)
+    fresh = site.add("fresh")
+    serves(fresh)
+    assert fresh.s3().get_object(Bucket="arsip", Key="small")["Body"].read() == b"isi"
 
 
 def test_s8_the_wrong_node_is_named_while_another_is_down(site):
@@ -84,12 +151,9 @@ def test_a_last_copy_is_given_up_only_by_word_and_what_is_lost_has_a_name(site):
     first, second, third = site.nodes.values()
     second.end()
     early = site.json("node", "add", "--replace", "2")["token"]
-    # The one chunk rots while nobody can mend it. Other segments are empty there.
+    # The one chunk rots while nobody can mend it.
     for node in (first, third):
-        [segment] = [path for path in (node.data_dir / "chunks").glob("*.seg") if any(stretch(path))]
-        with open(segment, "r+b") as file:
-            file.seek(len(BODY) // 2)
-            file.write(bytes([stretch(segment)[0] ^ 1]))
+        rot(node)
     for name in ("first", "third"):
         site.run("scrub", "run", "--node", name)
     until("the finding", lambda: site.json("site", "status")["chunks_one_copy"] == 1)

@@ -1,13 +1,9 @@
 //! The endpoint under load: where it is, as whom, and what is stored there.
 
-use std::path::Path;
-use std::sync::Arc;
-
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use zeroize::Zeroizing;
 
 use super::S3Args;
@@ -59,7 +55,7 @@ impl Target {
             addresses,
             signer: Signer::new(need("AWS_ACCESS_KEY_ID")?, secret, region),
             bucket: args.bucket.clone(),
-            tls: connector(global.ca.as_deref())?,
+            tls: crate::trust::connector(global.ca.as_deref())?,
         })
     }
 
@@ -136,19 +132,6 @@ impl Address {
         };
         Ok(Address { authority, host, port, tls })
     }
-}
-
-fn connector(ca: Option<&Path>) -> Result<tokio_rustls::TlsConnector> {
-    let mut roots = rustls::RootCertStore::empty();
-    if let Some(path) = ca {
-        let certificates = CertificateDer::pem_file_iter(path);
-        for certificate in certificates.with_context(|| format!("cannot read {}", path.display()))? {
-            let certificate = certificate.with_context(|| format!("{} is not PEM", path.display()))?;
-            roots.add(certificate).with_context(|| format!("{} holds no authority", path.display()))?;
-        }
-    }
-    let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-    Ok(tokio_rustls::TlsConnector::from(Arc::new(config)))
 }
 
 #[cfg(test)]

@@ -58,13 +58,20 @@ impl Drop for Driver {
 
 impl Session {
     /// Logs in as `PGUSER` with `PGPASSWORD` at `PGHOST`, `PGPORT`: from `--site FILE` or the environment.
+    /// Without `PGHOST`, host and login are those of the admin API: all commands mean one site.
     pub(crate) async fn open(global: &Global) -> Result<Session> {
         let variables = site_variables(global)?;
         let get = |name: &str| variables.get(name).map(String::as_str).filter(|value| !value.is_empty());
-        let host = get("PGHOST").unwrap_or("127.0.0.1");
+        let admin = get("BENTENG_ADMIN_URL").filter(|_| get("PGHOST").is_none());
+        let admin = admin.map(host_of).transpose()?;
+        let host = get("PGHOST").or(admin.as_deref()).unwrap_or("127.0.0.1");
         let port = get("PGPORT").unwrap_or("7402");
         let port = port.parse().map_err(|_| crate::usage(&format!("PGPORT is {port:?}, not a port")))?;
-        let (user, password) = (get("PGUSER").unwrap_or("admin"), get("PGPASSWORD").unwrap_or_default());
+        let (user, password) = match (get("PGUSER"), get("PGPASSWORD")) {
+            (None, None) if admin.is_some() => (get("BENTENG_ADMIN_USER"), get("BENTENG_ADMIN_PASSWORD")),
+            given => given,
+        };
+        let (user, password) = (user.unwrap_or("admin"), password.unwrap_or_default());
         Session::connect(
             host,
             port,
@@ -201,6 +208,12 @@ impl Session {
             Err(_) => Vec::new(),
         }
     }
+}
+
+fn host_of(url: &str) -> Result<String> {
+    let parsed = reqwest::Url::parse(url).ok();
+    let host = parsed.and_then(|url| Some(url.host_str()?.trim_matches(['[', ']']).to_owned()));
+    host.ok_or_else(|| crate::usage(&format!("{url:?} is not the URL of an admin API")))
 }
 
 /// What the door said: message, detail, hint, and the SQLSTATE for whoever looks it up.

@@ -4,41 +4,22 @@ use std::future::Future;
 use std::io;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context as Cx, Poll};
 
-use anyhow::{Context, Result, bail};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use anyhow::Result;
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Socket;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
 
-/// Makes TLS sessions that trust the authorities in one file.
+/// Makes TLS sessions.
 #[derive(Clone)]
 pub(super) struct Tls(TlsConnector);
 
 impl Tls {
-    /// Trusts what stands in `ca` (PEM) and nothing else; without a file no door is trusted.
     pub(super) fn new(ca: Option<&Path>) -> Result<Tls> {
-        let mut roots = RootCertStore::empty();
-        if let Some(path) = ca {
-            let certs = CertificateDer::pem_file_iter(path)
-                .with_context(|| format!("cannot read {}", path.display()))?;
-            for cert in certs {
-                let cert = cert.with_context(|| format!("{} is not PEM", path.display()))?;
-                roots
-                    .add(cert)
-                    .with_context(|| format!("{} holds a certificate that is none", path.display()))?;
-            }
-            if roots.is_empty() {
-                bail!("{} holds no certificate", path.display());
-            }
-        }
-        let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        Ok(Tls(TlsConnector::from(Arc::new(config))))
+        crate::trust::connector(ca).map(Tls)
     }
 }
 
