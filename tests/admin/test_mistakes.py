@@ -43,6 +43,25 @@ def test_root_leaves_no_files_in_the_directory_of_another_user(site):
     assert {path.owner() for path in node.data_dir.rglob("*")} == {"nobody"}
 
 
+@pytest.mark.skipif(os.geteuid() != 0, reason="systemd's credentials are root's")
+@pytest.mark.parametrize(("handed_in", "owner", "mode", "taken"), [
+    (".", (0, 0), 0o440, True),
+    (".", (0, 0), 0o444, False),
+    (".", (0, 0), 0o460, False),
+    (".", (0, 1), 0o440, False),
+    (".", (1, 0), 0o440, False),
+    ("elsewhere", (0, 0), 0o440, False),
+])
+def test_only_a_credential_of_systemd_may_be_read_by_its_group(binary, tmp_path, monkeypatch, handed_in, owner, mode, taken):
+    site = Site(binary, tmp_path)
+    site.run("init", "--config", str(Node(site, "maker", tmp_path / "maker").file))
+    os.chown(tmp_path / "root.key", *owner)
+    os.chmod(tmp_path / "root.key", mode)
+    monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path / handed_in))
+    said = site.run("init", "--config", str(Node(site, "reader", tmp_path / "reader").file), code=0 if taken else 1)
+    assert taken or "chmod 600" in said
+
+
 @pytest.mark.parametrize("host", ["198.51.100.77", "node.invalid"])
 def test_a_node_waits_for_an_address_that_its_machine_lacks(site, host):
     node = site.nodes["first"]
