@@ -11,7 +11,7 @@ import urllib.request
 
 import boto3
 from botocore.config import Config
-from strikes.cluster import free_ports
+from strikes.ports import free_ports
 
 DOORS = ("s3", "http", "sql", "flight", "rpc", "otlp")
 

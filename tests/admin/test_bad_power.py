@@ -6,7 +6,7 @@ import socket
 import psycopg
 import pytest
 from processes import Site, until
-from strikes.cluster import free_ports
+from strikes.ports import free_ports
 
 SENDERS = 8
 SESSIONS = 100

@@ -1,8 +1,11 @@
-"""`tools/nemesis` on a machine where it cannot strike."""
+"""`tools/nemesis` on a machine where it cannot strike, and the ports that its sites and those of the tests get."""
 
 import os
 import subprocess
+import sys
 from pathlib import Path
+
+from strikes.ports import free_ports
 
 NEMESIS = Path(__file__).parents[2] / "tools/nemesis"
 
@@ -23,3 +26,15 @@ def test_a_site_that_does_not_start_names_its_log(tmp_path):
     said = refusal(tmp_path, "listing")
     (log,) = tmp_path.glob("**/site.log")
     assert str(log) in said
+
+
+def ports_of_another_process(calls):
+    code = f"from strikes.ports import free_ports\nfor _ in range({calls}): print(*free_ports(1))"
+    said = subprocess.check_output([sys.executable, "-c", code], cwd=NEMESIS.parent, timeout=120)
+    return [int(port) for port in said.split()]
+
+
+def test_no_port_is_given_twice_though_nothing_listens_yet():
+    ours, theirs = free_ports(60), ports_of_another_process(5_000)
+    assert len(set(theirs)) == 5_000
+    assert not set(ours) & set(theirs)

@@ -4,27 +4,12 @@ Node numbers are ours and are never used twice; `members` are those that belong 
 node lives in a network namespace of its own on one bridge, so that each direction of each link can be cut.
 """
 
-import ctypes, json, os, random, re, shutil, signal, socket, ssl, subprocess, threading, time, urllib.request
+import ctypes, json, os, re, shutil, signal, ssl, subprocess, threading, time, urllib.request
+
+from .ports import free_ports
 
 READY_MAX = 90.0
 DOORS = ("s3", "http", "sql", "flight", "rpc")
-
-
-def free_ports(count):
-    """Ports of 127.0.0.1 that are free now, each once."""
-    sockets = []
-    try:
-        while len(sockets) < count:
-            sockets.append(socket.socket())
-            try:
-                # Higher ones go to connections: one could take a node's before it listens, or while it is down.
-                sockets[-1].bind(("127.0.0.1", random.randrange(10_000, 32_000)))
-            except OSError:
-                sockets.pop().close()
-        return [s.getsockname()[1] for s in sockets]
-    finally:
-        for s in sockets:
-            s.close()
 
 
 def run(*words, env=None, timeout=90):
