@@ -45,16 +45,28 @@ class Server:
         self.args, self.env = [binary, "server", "--config", str(file)], {**os.environ, **(env or {})}
         scheme, self.tls = ("https", ssl.create_default_context(cafile=ca)) if ca else ("http", None)
         self.ready = f"{scheme}://127.0.0.1:{ports['http']}/health/ready"
+        # Not a pipe: a node stands still once that is full.
+        self.log_file = file.with_suffix(".log")
 
     def __enter__(self):
-        self.process = subprocess.Popen(self.args, stderr=subprocess.PIPE, text=True, env=self.env)
+        with open(self.log_file, "wb") as log:
+            self.process = subprocess.Popen(self.args, stderr=log, env=self.env)
+        try:
+            self.wait_until_ready()
+        except BaseException:
+            self.process.kill()
+            self.process.wait()
+            raise
+        return self
+
+    def wait_until_ready(self):
         until = time.monotonic() + 60
         while True:
             try:
-                urllib.request.urlopen(self.ready, timeout=2, context=self.tls)
-                return self
+                urllib.request.urlopen(self.ready, timeout=2, context=self.tls).close()
+                return
             except OSError:
-                assert self.process.poll() is None, self.process.stderr.read()
+                assert self.process.poll() is None, self.log_file.read_text()
                 assert time.monotonic() < until, "the node does not get ready"
                 time.sleep(0.1)
 
@@ -65,7 +77,7 @@ class Server:
             self.code = self.process.wait(15)
         finally:
             self.process.kill()
-            self.log = self.process.stderr.read()
+            self.log = self.log_file.read_text()
 
 
 def test_defaults_are_printed_and_checked(binary, tmp_path):

@@ -10,6 +10,7 @@ import pytest
 from processes import until
 
 CONVERSATIONS, PACKETS = 40, 800
+NETWORKS = random.sample(range(1 << 16), 100)
 FORMS = {5: "netflow5", 9: "netflow9", 10: "ipfix"}
 PMACCT = """
 daemonize: false
@@ -28,7 +29,7 @@ class Traffic:
     """A capture of traffic of the last minute, there and back between addresses that no other test has."""
 
     def __init__(self, file):
-        self.file, self.began, self.packets, self.mine = file, time.time() - 60, [], random.randbytes(2)
+        self.file, self.began, self.packets, self.mine = file, time.time() - 60, [], NETWORKS.pop().to_bytes(2, "big")
         with open(file, "wb") as capture:
             capture.write(struct.pack("<IHHIIII", 0xA1B2C3D4, 2, 4, 0, 0, 65_535, 1))
             for n in range(PACKETS):

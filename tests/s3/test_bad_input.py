@@ -142,8 +142,11 @@ def test_sigv2_by_header_is_refused(raw, untouched):
 @pytest.mark.parametrize("version", ["s3v4", "s3"])
 def test_expired_and_mangled_presigned_urls(site, raw, untouched, version):
     signer = make_client(site, signature_version=version)
-    url = urllib.parse.urlsplit(
-        signer.generate_presigned_url("get_object", Params={"Bucket": untouched, "Key": "k"}, ExpiresIn=1)
+    url, brief = (
+        urllib.parse.urlsplit(
+            signer.generate_presigned_url("get_object", Params={"Bucket": untouched, "Key": "k"}, ExpiresIn=seconds)
+        )
+        for seconds in (600, 1)
     )
     target = f"{url.path}?{url.query}"
     host = {"host": url.netloc}
@@ -151,7 +154,7 @@ def test_expired_and_mangled_presigned_urls(site, raw, untouched, version):
     says(raw.send("GET", target.replace("/k?", "/other?"), host), 403, "SignatureDoesNotMatch")
     says(raw.send("DELETE", target, {**host, "content-length": "0"}), 403, "SignatureDoesNotMatch")
     deadline = time.monotonic() + 10
-    while (answer := raw.send("GET", target, host)).status == 200:
+    while (answer := raw.send("GET", f"{brief.path}?{brief.query}", host)).status == 200:
         assert time.monotonic() < deadline, "it never expires"
         time.sleep(0.2)
     says(answer, 403, "AccessDenied")

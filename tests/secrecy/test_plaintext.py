@@ -216,8 +216,8 @@ def lived(tmp_path_factory):
     folder = tmp_path_factory.mktemp("secrecy")
     site, mark = Site(binary, folder), Markers()
     keys = {"bucket": "names-are-plain-" + drawn(12).lower(), "object": "object-" + drawn(20) + "-"}
-    site.start()
     try:
+        site.start()
         digests = store(site, mark, keys)
         secrets = people(site, mark, keys)
         query(site, mark, keys)

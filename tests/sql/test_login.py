@@ -24,15 +24,14 @@ def test_wrong_password_and_unknown_user_are_told_the_same(conninfo, change):
 
 def test_unknown_users_take_as_long_as_known_ones(conninfo):
     def took(**change) -> float:
-        least = 60.0
-        for _ in range(7):
-            begun = time.monotonic()
-            with pytest.raises(psycopg.OperationalError):
-                psycopg.connect(make_conninfo(conninfo, password="wrong", **change))
-            least = min(least, time.monotonic() - begun)
-        return least
+        begun = time.monotonic()
+        with pytest.raises(psycopg.OperationalError):
+            psycopg.connect(make_conninfo(conninfo, password="wrong", **change))
+        return time.monotonic() - begun
 
-    known, unknown = took(), took(user="nobody-of-that-name")
+    # In turns: a busy moment of the machine meets both.
+    pairs = [(took(), took(user="nobody-of-that-name")) for _ in range(7)]
+    known, unknown = map(min, zip(*pairs))
     # Both clients do the same key derivation: a server that skipped work would answer in a fraction.
     assert abs(known - unknown) < 0.5 * max(known, unknown) + 0.02
 
