@@ -152,6 +152,36 @@ def a_killed_node_is_started_again(site):
     serves(site.machines[0])
 
 
+def a_node_is_back_once_the_cause_has_passed(site):
+    first, key = site.machines[0], "/etc/benteng/keys/root.key"
+    # No node starts with a key that others may read.
+    first.do(f"chmod 644 {key}; kill -KILL $(systemctl show benteng -P MainPID)")
+    slowed = within(150, lambda: first.holds("journalctl -u benteng -o cat | grep '^restart 6 waits'"))
+    first.do(f"chmod 600 {key}")
+    if not slowed:
+        first.do("systemctl reset-failed benteng; systemctl restart benteng")
+    serves(first)
+    if not slowed:
+        raise Breach("systemd gave it up, or tried without a pause")
+
+
+def a_drop_in_opens_low_ports(site):
+    first = site.machines[0]
+    doors = "".join(f'\\n{door} = "{first.address}:{port}"' for door, port in (("otlp", 443), ("syslog", 514), ("trap", 162)))
+    first.do(f"sed -i 's/^rpc = .*/&{doors}/' {CONFIG}; systemctl restart benteng")
+    refused = within(90, lambda: first.holds("journalctl -u benteng -o cat | grep 'listen on.*Permission denied'"))
+    site.follow(first, "Ports below 1024")
+    first.do("systemctl restart benteng")
+    serves(first)
+    first.do(f": </dev/tcp/{first.address}/443; : </dev/tcp/{first.address}/514; grep ':{162:04X} ' /proc/net/udp")
+    # Later days are the plain unit's again.
+    first.do(f"sed -i -E '/^(otlp|syslog|trap) = /d' {CONFIG}; rm /etc/systemd/system/benteng.service.d/ports.conf")
+    first.do("systemctl daemon-reload; systemctl restart benteng")
+    serves(first)
+    if not refused:
+        raise Breach("the unit allows them without it")
+
+
 def a_new_release_is_installed(site):
     for machine in site.machines:
         site.whole()
@@ -175,7 +205,7 @@ def the_machines_are_back_before_their_switch(site):
         machine.plug(False)
     for machine in site.machines:
         machine.boot()
-    # Longer than systemd starts a service again that fails.
+    # Longer than the quick restarts of a node that fails.
     time.sleep(45)
     for machine in site.machines:
         machine.plug(True)
@@ -213,6 +243,8 @@ DAYS = (
     the_runbooks_can_look,
     rates_are_reloaded,
     a_killed_node_is_started_again,
+    a_node_is_back_once_the_cause_has_passed,
+    a_drop_in_opens_low_ports,
     a_new_release_is_installed,
     a_busy_node_is_heard_to_its_end,
     the_machines_are_back_before_their_switch,
