@@ -77,11 +77,15 @@ impl Admin for NodeAdmin {
     }
 
     async fn remove_node(&self, node: u64, accept_one_voter: bool) -> Result<NodeRemoved, ApiError> {
-        self.check_vote_is_spare(NodeId(node)).await?;
+        let notice = self.claim_vote(NodeId(node)).await?;
         // What nobody reaches is not waited for; what it alone holds keeps it in the site nevertheless.
         let lost = !self.objects.reaches(NodeId(node)).await;
         let command = Command::RemoveNode { node: NodeId(node), lost, accept_one_voter };
         if let Err(e) = self.group.propose(command, None).await {
+            // A removal whose outcome is unknown may still come.
+            if let (Some(notice), benteng_consensus::Error::Rejected(_)) = (notice, &e) {
+                self.withdraw(notice).await;
+            }
             return Err(self.removal_failed(NodeId(node), e).await);
         }
         tracing::warn!(node, lost, accept_one_voter, "node removed");

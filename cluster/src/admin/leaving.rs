@@ -1,15 +1,25 @@
 //! Whether a node may go, as far as that depends on who answers: no row says so, and `apply` cannot know (decision 0039).
 //! And what would be lost with it, by name.
 
+use benteng_host::{KvView, random_array};
 use benteng_http::ApiError;
 use benteng_meta::ids::NodeId;
-use benteng_meta::{NodeState, Rejection, query};
-use benteng_objects::Loss;
+use benteng_meta::{Command, JoinTokenRow, NodeState, Rejection, key, query};
+use benteng_objects::{Loss, NodeView};
 use http::StatusCode;
 
 use super::NodeAdmin;
 use super::doctor::LOST_ADVICE;
 use super::status::stores;
+
+/// How the hash of a [`Notice`] ends.
+const NOTICE_MARK: &[u8; 16] = b"about to be gone";
+/// How long one stands: far longer than a removal takes.
+const NOTICE_MICROS: i64 = 60_000_000;
+
+/// Tells all nodes that a voter is about to be removed. It is the row of a token that replaces the voter, under a hash
+/// of which nobody knows a token: every release applies that, and it ends by itself if its remover dies.
+pub(super) struct Notice([u8; 32]);
 
 impl NodeAdmin {
     /// Nobody reads from a node that was replaced, and it cannot be called back.
@@ -112,23 +122,68 @@ impl NodeAdmin {
     }
 
     /// Nobody speaks to a node that was removed: the others must be able to take its vote away without it.
-    pub(super) async fn check_vote_is_spare(&self, node: NodeId) -> Result<(), ApiError> {
-        let mut voters = self.objects.status().await?.nodes;
-        voters.retain(|view| view.voter);
+    /// Gives notice and then looks again, so of two removals at once one at least sees the other. `None`: it has no vote.
+    pub(super) async fn claim_vote(&self, node: NodeId) -> Result<Option<Notice>, ApiError> {
+        let voters = self.voters().await?;
         if voters.iter().all(|view| view.node != node) {
-            return Ok(());
+            return Ok(None);
         }
-        let others = voters.iter().filter(|view| view.node != node && stores(view)).count();
-        if 2 * others > voters.len() {
+        let others = working_without(&voters, &[node]);
+        if 2 * others <= voters.len() {
+            let text = format!(
+                "without node {node} only {others} of {} voters work, and the site would stop. Start or replace those that are \
+                 down; `benteng node drain {node}` moves its vote to a node that has none",
+                voters.len()
+            );
+            return Err(ApiError::new(StatusCode::CONFLICT, "vote_needed", text));
+        }
+        let mut hash = random_array::<32>(self.host.random.as_ref());
+        hash[16..].copy_from_slice(NOTICE_MARK);
+        let command = Command::CreateJoinToken { hash, valid: NOTICE_MICROS, replaces: Some(node) };
+        self.group.propose(command, None).await?;
+        if let Err(e) = self.check_noticed_votes_are_spare(node).await {
+            self.withdraw(Notice(hash)).await;
+            return Err(e);
+        }
+        Ok(Some(Notice(hash)))
+    }
+
+    /// The node stays, and its vote counts again.
+    pub(super) async fn withdraw(&self, Notice(hash): Notice) {
+        let command = Command::CreateJoinToken { hash, valid: 0, replaces: None };
+        if let Err(e) = self.group.propose(command, None).await {
+            tracing::warn!(error = %e, "the notice of a refused removal stands for a minute");
+        }
+    }
+
+    async fn check_noticed_votes_are_spare(&self, node: NodeId) -> Result<(), ApiError> {
+        let leaving = noticed(self.group.read().await?.as_ref())?;
+        let voters = self.voters().await?;
+        if leaving.contains(&node) && 2 * working_without(&voters, &leaving) > voters.len() {
             return Ok(());
         }
         let text = format!(
-            "without node {node} only {others} of {} voters work, and the site would stop. Start or replace those that are \
-             down; `benteng node drain {node}` moves its vote to a node that has none",
-            voters.len()
+            "another voter is being removed or has just gone, and without node {node} too the site would stop. Remove one \
+             node at a time: look at `benteng node list`, then retry"
         );
         Err(ApiError::new(StatusCode::CONFLICT, "vote_needed", text))
     }
+
+    async fn voters(&self) -> Result<Vec<NodeView>, ApiError> {
+        Ok(self.objects.status().await?.nodes.into_iter().filter(|view| view.voter).collect())
+    }
+}
+
+fn working_without(voters: &[NodeView], leaving: &[NodeId]) -> usize {
+    voters.iter().filter(|view| !leaving.contains(&view.node) && stores(view)).count()
+}
+
+/// The nodes for which a [`Notice`] stands.
+fn noticed(view: &dyn KvView) -> benteng_meta::Result<Vec<NodeId>> {
+    let now = query::clock(view)?.now;
+    let tokens = query::all::<JoinTokenRow>(view, key::Table::JoinToken)?;
+    let open = tokens.iter().filter(|(row_key, row)| row_key.ends_with(NOTICE_MARK) && now < row.expires);
+    Ok(open.filter_map(|(_, row)| row.replaces).collect())
 }
 
 fn listed(loss: &Loss) -> Option<String> {
