@@ -93,6 +93,21 @@ pub(crate) fn refuse_root(paths: &[&Path]) -> Result<()> {
     bail!("{} belongs to a user who could not open the files that root leaves; {advice}", path.display())
 }
 
+/// Whether `path` is a link or a mount, and no plain part of the directory that it stands in.
+pub(crate) fn lies_elsewhere(path: &Path) -> bool {
+    if path.is_symlink() {
+        return true;
+    }
+    let Ok(path) = path.canonicalize() else { return false };
+    let device = |path: &Path| path.metadata().ok().map(|meta| meta.dev());
+    // A bind mount may be of the same device. Source: proc_pid_mountinfo(5).
+    let mounts = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let mounts = String::from_utf8_lossy(&mounts);
+    let listed = path.to_string_lossy().replace('\\', r"\134").replace(' ', r"\040");
+    device(&path) != path.parent().and_then(device)
+        || mounts.lines().any(|mount| mount.split(' ').nth(4) == Some(listed.as_str()))
+}
+
 /// A directory held by this process; released when dropped, or when the process dies.
 pub(crate) struct Held {
     _file: std::fs::File,

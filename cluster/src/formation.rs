@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use crate::client::Client;
 use crate::config::Config;
-use crate::files::{Readers, create_private_dir, write_atomic};
+use crate::files::{Readers, create_private_dir, lies_elsewhere, write_atomic};
 
 const FORMAT: u32 = 1;
 
@@ -170,7 +170,18 @@ pub(crate) fn refuse_formed(config: &Config) -> Result<()> {
     if let Some(left) = parts.find(|part| is_in_use(part)) {
         bail!("{} is left of an earlier node; move it away, or choose another node.data_dir", left.display());
     }
+    if let Some(why) = misplaced_state(&config.node.data_dir) {
+        bail!("{why}; take that away, and give the disk to all of node.data_dir");
+    }
     create_private_dir(&config.node.data_dir)
+}
+
+/// Why a mended state could not take the place of a damaged one (decision 0029), if that is so.
+pub(crate) fn misplaced_state(data_dir: &Path) -> Option<String> {
+    // A link has the second name once that exchange has failed halfway.
+    let path =
+        ["kv", "kv.gone"].into_iter().map(|name| data_dir.join(name)).find(|path| lies_elsewhere(path))?;
+    Some(format!("{} is a mount or a link, but a damaged state is exchanged by renaming it", path.display()))
 }
 
 /// Not an empty folder: that may be a disk of its own.

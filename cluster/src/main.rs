@@ -76,7 +76,7 @@ fn main() -> ExitCode {
     match start(cli) {
         Ok(code) => code,
         Err(error) => {
-            output::say(&format!("error: {error:#}"));
+            output::say(&format!("error: {}", output::with_causes(&error)));
             ExitCode::from(match &error {
                 error if error.is::<Usage>() => USAGE,
                 error if error.is::<server::Superseded>() => SUPERSEDED,

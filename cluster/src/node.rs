@@ -259,7 +259,17 @@ fn open_kv(config: &Config, dir: &Path, me: NodeId) -> Result<Arc<RocksKv>> {
         turn: me.0,
     };
     let path = dir.join("kv");
+    let remedy = || {
+        let why = formation::misplaced_state(dir)?;
+        Some(format!("{why}; with the node stopped, put a plain folder with all its files in its place"))
+    };
+    if let Some(why) = remedy() {
+        tracing::error!(why, "node may not start again once it has mended its state");
+    }
     RocksKv::open(&path, &options).with_context(|| {
+        if let Some(why) = remedy() {
+            return format!("the node's state does not open: {why}");
+        }
         format!("the node's state in {} does not open; if it is damaged, move it aside: it is rebuilt from the log and the peers, if there are any", path.display())
     })
 }

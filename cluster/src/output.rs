@@ -21,6 +21,15 @@ pub(crate) fn say(text: &str) {
     let _ = writeln!(io::stderr().lock(), "{text}");
 }
 
+/// An error with its causes, each once: many errors both print their source and return it.
+pub(crate) fn with_causes(error: &anyhow::Error) -> String {
+    let causes = error.chain().skip(1).map(ToString::to_string);
+    causes.fold(
+        error.to_string(),
+        |said, cause| if said.contains(&cause) { said } else { format!("{said}: {cause}") },
+    )
+}
+
 /// Prints a result: as one JSON document, or what `table` makes of it.
 pub(crate) fn result<T: Serialize>(
     output: Output,
@@ -141,6 +150,12 @@ mod tests {
     fn durations_are_told_in_the_largest_unit_that_fits() {
         let told: Vec<String> = [40, 119, 120, 7200, 200_000].into_iter().map(duration).collect();
         assert_eq!(told, ["40 s", "119 s", "2 minutes", "2 hours", "2 days"]);
+    }
+
+    #[test]
+    fn each_cause_is_told_once() {
+        let error = anyhow::anyhow!("no room").context("write fails").context("log: write fails; retry");
+        assert_eq!(with_causes(&error.context("no start")), "no start: log: write fails; retry: no room");
     }
 
     #[test]

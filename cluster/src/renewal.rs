@@ -91,7 +91,10 @@ impl Renewal {
 
     fn turn(&mut self) {
         if let Err(error) = self.doors.refresh() {
-            tracing::error!(error = format!("{error:#}"), "door certificates not renewed; the old ones stay");
+            tracing::error!(
+                error = crate::output::with_causes(&error),
+                "door certificates not renewed; the old ones stay"
+            );
         }
         let now = self.host.clock.wall();
         if is_due(self.issued, now, RENEW_AFTER) {
@@ -103,7 +106,7 @@ impl Renewal {
                 Ok(end) => (self.issued, self.node_end) = (now, end),
                 Err(error) => {
                     tracing::error!(
-                        error = format!("{error:#}"),
+                        error = crate::output::with_causes(&error),
                         "node certificate not renewed; the old one stays"
                     );
                 }

@@ -54,7 +54,7 @@ pub(crate) async fn run(file: &Path, mode: Mode) -> Result<ExitCode> {
     match serve(&config, mode, stop, reload).await {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(error) => {
-            tracing::error!(error = format!("{error:#}"), "node does not run");
+            tracing::error!(error = output::with_causes(&error), "node does not run");
             Err(error)
         }
     }
@@ -191,7 +191,7 @@ impl Reload<'_> {
                     }
                     tracing::info!(repair_mib, scrub_mib, "the rates are reloaded");
                 }
-                Err(error) => tracing::error!(error = format!("{error:#}"), "nothing is reloaded"),
+                Err(error) => tracing::error!(error = output::with_causes(&error), "nothing is reloaded"),
             }
         }
         std::future::pending().await

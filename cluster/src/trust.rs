@@ -28,5 +28,14 @@ pub(crate) fn connector(ca: Option<&Path>) -> Result<TlsConnector> {
         // What cannot be read is not trusted, and a door that needs it is refused for its issuer.
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
-    Ok(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into())
+    Ok(trusting(roots))
+}
+
+/// Trusts nobody, and reads nothing: for a connection without TLS.
+pub(crate) fn nobody() -> TlsConnector {
+    trusting(RootCertStore::empty())
+}
+
+fn trusting(roots: RootCertStore) -> TlsConnector {
+    Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into()
 }

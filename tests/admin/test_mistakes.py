@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 
 import pytest
@@ -83,6 +84,69 @@ def test_sql_goes_to_the_site_that_other_commands_go_to(site):
 def test_a_machine_that_trusts_nobody_reaches_a_door_without_tls(site):
     site.env |= {"SSL_CERT_FILE": "/dev/null", "SSL_CERT_DIR": "/nowhere"}
     assert site.node("first")
+
+
+def test_sql_reads_no_authorities_for_a_door_without_tls(site):
+    # Whoever opens it waits for ever.
+    os.mkfifo(site.folder / "authorities")
+    site.env |= {"PGHOST": "", "PGUSER": "", "PGPASSWORD": "", "PGPORT": str(site.nodes["first"].ports["sql"])}
+    site.env["SSL_CERT_FILE"] = str(site.folder / "authorities")
+    site.run("sql", "-c", "SELECT 1", timeout=60)
+
+
+def test_sql_does_not_go_in_the_clear_to_a_site_of_https(site):
+    site.env |= {"PGHOST": "", "PGUSER": "", "PGPASSWORD": "", "PGPORT": str(site.nodes["first"].ports["sql"])}
+    assert "TLS" in site.run("sql", "-c", "SELECT 1", "--site", "https://127.0.0.1:7401", code=1)
+
+
+def test_an_address_that_is_taken_is_told_once(site):
+    node = site.nodes["first"]
+    node.end()
+    for door in ("s3", "http", "sql", "flight"):
+        with socket.create_server(("127.0.0.1", node.ports[door])):
+            said = site.run("server", "--config", str(node.file), via=node, code=1)
+        for line in (re.search("^error: .*", said, re.M)[0], re.search(".*node does not run.*", said)[0]):
+            assert [line.count(part) for part in ("127.0.0.1:", "already in use", f"`listen.{door}`")] == [1, 1, 1], line
+
+
+@pytest.mark.parametrize("one, other, code", [
+    ("http", "otlp", 1), ("sql", "flight", 1), ("syslog", "syslog_tls", 1), ("syslog", "trap", 1), ("flow", "trap", 1),
+    ("http", "flow", 0),
+])
+def test_two_doors_of_one_protocol_share_no_address(binary, tmp_path, one, other, code):
+    file = tmp_path / "benteng.toml"
+    file.write_text(f'[listen]\n{one} = "127.0.0.1:9000"\n{other} = "127.0.0.1:9000"\n')
+    said = Site(binary, tmp_path).run("config", "check", str(file), code=code)
+    assert not code or f"`listen.{other}` and `listen.{one}` are both" in said, said
+
+
+@pytest.fixture(params=["link", "mount"])
+def attach(request):
+    """Makes a folder appear at another place."""
+    def attach(folder, place):
+        if request.param == "link":
+            return place.symlink_to(folder)
+        place.mkdir()
+        if subprocess.run(["mount", "--bind", folder, place], capture_output=True).returncode:
+            pytest.skip("file systems cannot be mounted here")
+        request.addfinalizer(lambda: subprocess.run(["umount", "--lazy", place], check=True))
+
+    return attach
+
+
+def test_a_state_that_lies_elsewhere_is_refused_to_a_new_node_and_told_to_an_old_one(attach, site):
+    first, fresh = site.nodes["first"], Node(site, "fresh", site.folder / "fresh node")
+    for folder in (fresh.data_dir, site.folder / "empty"):
+        folder.mkdir()
+    attach(site.folder / "empty", fresh.data_dir / "kv")
+    for words in (["init"], ["join", "--token", site.json("node", "add")["token"]]):
+        assert "kv is a mount or a link" in site.run(*words, "--config", str(fresh.file), code=1)
+    first.end(signal.SIGTERM)
+    assert "a mount or a link" not in first.said()
+    attach((first.data_dir / "kv").rename(site.folder / "disk"), first.data_dir / "kv")
+    first.start()
+    serves(first)
+    assert "kv is a mount or a link" in first.said()
 
 
 def stretch(segment):

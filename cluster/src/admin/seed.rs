@@ -48,7 +48,7 @@ fn ignore_existing(made: Result<(), Error>) -> Result<(), Error> {
 /// As [`once`], until it is done: for a node that opened its doors before its site was there.
 pub(crate) async fn until_done(identity: Identity, root: std::sync::Arc<RootKey>) {
     while let Err(error) = once(&identity, &root).await {
-        tracing::debug!(error = format!("{error:#}"), "development administrator not made yet");
+        tracing::debug!(error = crate::output::with_causes(&error), "development administrator not made yet");
         tokio::time::sleep(PAUSE).await;
     }
 }

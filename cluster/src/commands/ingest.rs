@@ -26,7 +26,7 @@ pub(crate) async fn run(global: &Global, verb: IngestVerb) -> Result<ExitCode> {
             let code = error.downcast_ref::<Refused>().map_or("failed", |refused| refused.code.as_str());
             // The site may have done it, and its answer was lost: the same file once more tells.
             let lost = error.downcast_ref::<reqwest::Error>().is_some_and(|e| !e.is_connect());
-            let error = json!({"code": code, "message": format!("{error:#}")});
+            let error = json!({"code": code, "message": crate::output::with_causes(&error)});
             let status = if lost || code == "outcome_unknown" { "unknown" } else { "refused" };
             (json!({"status": status, "opd": opd, "error": error}), ExitCode::FAILURE)
         }

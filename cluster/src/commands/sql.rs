@@ -7,7 +7,6 @@ mod shell; // lines into statements, and what is typed
 mod tls; // TLS to the SQL door
 
 use std::io::{IsTerminal, Write};
-use std::path::Path;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -18,11 +17,13 @@ use serde_json::{Map, Value};
 use tokio_postgres::config::SslMode;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, SimpleQueryMessage};
+use tokio_rustls::TlsConnector;
 
 use crate::cli::{Global, Output, SqlArgs};
 use crate::client::site_variables;
 use crate::config::is_loopback;
 use crate::output::table;
+use crate::trust;
 use print::{Printer, Progress, object, texts};
 use tls::Tls;
 
@@ -58,11 +59,13 @@ impl Drop for Driver {
 
 impl Session {
     /// Logs in as `PGUSER` with `PGPASSWORD` at `PGHOST`, `PGPORT`: from `--site FILE` or the environment.
-    /// Without `PGHOST`, host and login are those of the admin API: all commands mean one site.
+    /// Without `PGHOST`, host, login and TLS are those of the admin API: all commands mean one site.
     pub(crate) async fn open(global: &Global) -> Result<Session> {
         let variables = site_variables(global)?;
         let get = |name: &str| variables.get(name).map(String::as_str).filter(|value| !value.is_empty());
         let admin = get("BENTENG_ADMIN_URL").filter(|_| get("PGHOST").is_none());
+        let is_https =
+            admin.is_some_and(|url| reqwest::Url::parse(url).is_ok_and(|url| url.scheme() == "https"));
         let admin = admin.map(host_of).transpose()?;
         let host = get("PGHOST").or(admin.as_deref()).unwrap_or("127.0.0.1");
         let port = get("PGPORT").unwrap_or("7402");
@@ -72,32 +75,26 @@ impl Session {
             given => given,
         };
         let (user, password) = (user.unwrap_or("admin"), password.unwrap_or_default());
-        Session::connect(
-            host,
-            port,
-            user,
-            password,
-            get("PGDATABASE").unwrap_or("benteng"),
-            global.ca.as_deref(),
-        )
-        .await
+        // A door on another machine must speak TLS: a password is not sent in the clear.
+        let needs_tls = is_https || global.ca.is_some() || !is_loopback(&format!("{host}:{port}"));
+        let tls = needs_tls.then(|| trust::connector(global.ca.as_deref())).transpose()?;
+        Session::connect(host, port, user, password, get("PGDATABASE").unwrap_or("benteng"), tls).await
     }
 
-    /// Logs in. A door on another machine must speak TLS: a password is not sent in the clear.
+    /// Logs in: by `tls` or not at all. Without it in the clear, which is for doors of this machine alone.
     pub(crate) async fn connect(
         host: &str,
         port: u16,
         user: &str,
         password: &str,
         database: &str,
-        ca: Option<&Path>,
+        tls: Option<TlsConnector>,
     ) -> Result<Session> {
         let mut config = tokio_postgres::Config::new();
         config.host(host).port(port).user(user).password(password).dbname(database);
         config.application_name("benteng sql").connect_timeout(Duration::from_secs(5));
-        let near = is_loopback(&format!("{host}:{port}"));
-        config.ssl_mode(if near && ca.is_none() { SslMode::Disable } else { SslMode::Require });
-        let tls = Tls::new(ca)?;
+        config.ssl_mode(if tls.is_some() { SslMode::Require } else { SslMode::Disable });
+        let tls = Tls(tls.unwrap_or_else(trust::nobody));
         let connected = config.connect(tls.clone()).await;
         let (client, connection) = connected
             .map_err(|e| anyhow::anyhow!("cannot log in at {host}:{port} as {user}: {}", explain(&e)))?;

@@ -6,8 +6,8 @@ use anyhow::{Context, Result, anyhow, bail};
 use benteng_lake::RoleLimits;
 use toml::{Table, Value};
 
-use super::Config;
 use super::schema::{KEYS, Key, SECTIONS};
+use super::{Config, ListenSection};
 
 const PREFIX: &str = "BENTENG_";
 
@@ -112,17 +112,27 @@ fn check(config: &Config) -> Result<()> {
     for bounds in &config.limits.queries {
         bounds.parse::<RoleLimits>().map_err(|why| anyhow!("`limits.queries`: {why}"))?;
     }
-    let doors = &config.listen;
-    let all = [("s3", &doors.s3), ("http", &doors.http), ("sql", &doors.sql), ("rpc", &doors.rpc)];
-    for (i, (name, addr)) in all.iter().enumerate() {
-        // Several doors may ask for any free port, never for the same one.
-        let twin = all[..i].iter().find(|(_, other)| other == addr && !addr.ends_with(":0"));
-        if let Some((other, _)) = twin {
-            bail!("`listen.{name}` and `listen.{other}` are both {addr}; give each door its own port");
-        }
+    let ListenSection { s3, http, sql, flight, rpc, otlp, syslog, syslog_tls, flow, trap } = &config.listen;
+    let advertised = [("s3", s3), ("http", http), ("sql", sql), ("rpc", rpc)];
+    let further = [("flight", flight), ("otlp", otlp), ("syslog", syslog), ("syslog_tls", syslog_tls)];
+    // TCP, then UDP: each has its own ports.
+    refuse_twins(&[advertised, further].concat())?;
+    refuse_twins(&[("syslog", syslog), ("flow", flow), ("trap", trap)])?;
+    for (name, addr) in advertised {
         let host = addr.rsplit_once(':').map_or("", |(host, _)| host);
         if matches!(host, "0.0.0.0" | "[::]") && config.advertise.host.is_empty() {
             bail!("`listen.{name}` is {addr}, under which no one reaches it; set `advertise.host`");
+        }
+    }
+    Ok(())
+}
+
+/// Several doors may be closed, or ask for any free port, but never for the same one.
+fn refuse_twins(doors: &[(&str, &String)]) -> Result<()> {
+    for (i, (name, addr)) in doors.iter().enumerate() {
+        let is_fixed = !addr.is_empty() && !addr.ends_with(":0");
+        if let Some((other, _)) = doors[..i].iter().find(|(_, other)| is_fixed && other == addr) {
+            bail!("`listen.{name}` and `listen.{other}` are both {addr}; give each door its own port");
         }
     }
     Ok(())

@@ -95,7 +95,7 @@ pub(super) fn pending(data: &Path) -> Result<Vec<Request>> {
 
 /// Answers a request.
 pub(super) fn answer(data: &Path, request: &Request, outcome: &Result<()>) -> Result<()> {
-    let reply = Reply { error: outcome.as_ref().err().map(|error| format!("{error:#}")) };
+    let reply = Reply { error: outcome.as_ref().err().map(crate::output::with_causes) };
     let path = dir(data).join(&request.id).with_extension(ANSWER);
     write_atomic(&path, serde_json::to_string(&reply)?.as_bytes(), Readers::Owner)
 }

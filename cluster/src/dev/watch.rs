@@ -96,7 +96,11 @@ fn finish(site: &Site, node: &Starting, outcome: &Result<()>) -> Result<()> {
     match outcome {
         Ok(()) => tracing::info!(node = node.index, "node serves again"),
         Err(error) => {
-            tracing::error!(node = node.index, error = format!("{error:#}"), "node was not started again");
+            tracing::error!(
+                node = node.index,
+                error = crate::output::with_causes(error),
+                "node was not started again"
+            );
         }
     }
     match &node.request {

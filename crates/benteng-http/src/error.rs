@@ -13,7 +13,7 @@ use crate::api::{ErrorBody, ErrorDetail};
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address cannot be listened on.
-    #[error("nothing can listen on {addr}: {source}; free the address or set `listen.{key}`")]
+    #[error("nothing can listen on {addr}: {}; free the address or set `listen.{key}`", .source.source)]
     Listen {
         /// Where it was configured.
         key: &'static str,

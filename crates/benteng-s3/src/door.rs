@@ -34,7 +34,7 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address cannot be bound.
-    #[error("the S3 door cannot listen on {addr}: {source}; choose another address or stop what uses it")]
+    #[error("the S3 door cannot listen on {addr}: {}; free the address or set `listen.s3`", .source.source)]
     Listen {
         /// What was asked for.
         addr: String,

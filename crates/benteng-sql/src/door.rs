@@ -27,7 +27,7 @@ const GOODBYE: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address cannot be bound: in use, or not this machine's.
-    #[error("the SQL door cannot listen on {addr}: {source}; choose another sql.listen")]
+    #[error("the SQL door cannot listen on {addr}: {}; free the address or set `listen.sql`", .source.source)]
     Listen {
         /// The address.
         addr: String,

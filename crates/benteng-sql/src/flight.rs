@@ -49,7 +49,7 @@ const PREPARED_KIB: usize = 64 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The address cannot be bound: in use, or not this machine's.
-    #[error("the Flight SQL door cannot listen on {addr}: {source}; free the address or set listen.flight")]
+    #[error("the Flight SQL door cannot listen on {addr}: {}; free the address or set `listen.flight`", .source.source)]
     Listen {
         /// The address.
         addr: String,

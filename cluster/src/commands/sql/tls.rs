@@ -2,11 +2,9 @@
 
 use std::future::Future;
 use std::io;
-use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context as Cx, Poll};
 
-use anyhow::Result;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::Socket;
@@ -15,13 +13,7 @@ use tokio_rustls::TlsConnector;
 
 /// Makes TLS sessions.
 #[derive(Clone)]
-pub(super) struct Tls(TlsConnector);
-
-impl Tls {
-    pub(super) fn new(ca: Option<&Path>) -> Result<Tls> {
-        crate::trust::connector(ca).map(Tls)
-    }
-}
+pub(super) struct Tls(pub(super) TlsConnector);
 
 impl MakeTlsConnect<Socket> for Tls {
     type Stream = Session;
