@@ -1,5 +1,6 @@
 """Clones: a table over the files of another one, and a life of its own."""
 
+import time
 import uuid
 
 import psycopg
@@ -51,6 +52,26 @@ def test_a_clone_outlives_its_source(connection, run, names):
     assert data_files(run, clone) == 1
 
 
+@pytest.mark.parametrize("dropped", ["before", "after"])
+def test_what_a_clone_forgets_stays_for_its_dropped_source(catalog, connection, run, names, dropped):
+    source, clone = names
+    connection.execute(f"CREATE TABLE {clone} CLONE {source}")
+    metadata = catalog.load_table(f"public.{source}").metadata_location
+    steps = [f"DROP TABLE {source}", f"VACUUM FULL {clone}"]
+    for step in steps if dropped == "before" else reversed(steps):
+        connection.execute(step)
+    end = time.monotonic() + 60
+    while True:
+        try:
+            catalog.register_table(("public", source), metadata)
+            break
+        except RESTError as e:
+            # Files that were marked while the source lived are spared by the leader's next round.
+            assert dropped == "after" and "being removed" in str(e) and time.monotonic() < end, e
+            time.sleep(0.2)
+    assert run(f"SELECT sum(n) FROM {source}") == run(f"SELECT sum(n) FROM {clone}") == [(60,)]
+
+
 def test_a_clone_of_the_past_and_of_a_clone(connection, run, fails, names):
     source, clone = names
     (first,) = run(f'SELECT snapshot FROM "{source}$history" WHERE snapshot IS NOT NULL')[0]
@@ -74,6 +95,18 @@ def test_a_clone_of_the_past_and_of_a_clone(connection, run, fails, names):
     assert fails(f"CREATE TABLE {clone} CLONE {source} FOR VERSION AS OF 1")[0] == "22023"
     assert fails(f"CREATE TABLE {clone} CLONE tidak_ada")[0] == "42P01"
     assert fails(f"CREATE TABLE {source} CLONE {source}")[0] == "42P07"
+
+
+def test_a_clone_of_the_past_names_no_marked_file(connection, run, names):
+    source, clone = names
+    (first,) = run(f'SELECT snapshot FROM "{source}$history" WHERE snapshot IS NOT NULL')[0]
+    connection.execute(f"INSERT INTO {source} VALUES (4, 40)")
+    with pytest.raises(psycopg.errors.SerializationFailure, match="being removed"):
+        # What a clone forgets is marked until the leader's next round, which may come in between.
+        for _ in range(8):
+            connection.execute(f"CREATE TABLE {clone} CLONE {source} FOR VERSION AS OF {first}")
+            connection.execute(f"VACUUM FULL {clone}")
+            connection.execute(f"DROP TABLE {clone}")
 
 
 def test_a_clone_within_a_transaction(conninfo, connection, run, fails, names):

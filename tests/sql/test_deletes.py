@@ -39,7 +39,8 @@ def delete_files(table):
 def pierced(catalog, space, duck):
     """A table of 1,000 rows in two files, of which DuckDB has deleted every tenth."""
     schema = Schema(NestedField(1, "id", LongType(), required=False), NestedField(2, "nama", StringType(), required=False))
-    table = catalog.create_table((space, "bolong"), schema)
+    # The site's upkeep, whenever it comes, would write the files anew.
+    table = catalog.create_table((space, "bolong"), schema, properties={"benteng.upkeep.enabled": "false"})
     for first in (0, 500):
         rows = range(first, first + 500)
         table.append(pa.table({"id": pa.array(rows, pa.int64()), "nama": [f"warga {n}" for n in rows]}))

@@ -65,3 +65,32 @@ def test_lists_of_other_partitions_are_not_read(connection):
         assert "table_files=6 total → 2 matched" in plan, plan
     finally:
         connection.execute(f"DROP TABLE {name}")
+
+
+CHANGES = {
+    "ended": ["SET (partitioning = '', sorted_by = '')", "DROP COLUMN a"],
+    "widened": ["ALTER COLUMN a TYPE bigint"],
+    "dropped": ["SET (partitioning = 'id', sorted_by = 'id')", "DROP COLUMN a"],
+    "added_again": ["SET (partitioning = 'id', sorted_by = 'id')", "DROP COLUMN a", "ADD COLUMN a text", "SET (partitioning = 'a')"],
+    "present_name_taken": ["RENAME COLUMN a TO c", "RENAME COLUMN b TO a"],
+    "former_name_taken": ["SET (partitioning = 'id')", "RENAME COLUMN a TO c", "RENAME COLUMN b TO a"],
+    "named_as_a_column": ["RENAME COLUMN b TO a_bucket", "SET (partitioning = 'bucket(2, a)')"],
+}
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_rows_are_changed_and_packed_after_their_partitions_column_was(connection, schema, change):
+    connection.execute("CREATE TABLE t (id int, a int, b text) WITH (partitioning = 'a', sorted_by = 'a')")
+    connection.execute("INSERT INTO t VALUES (1, 10, 'x'), (2, 20, 'y')")
+    for step in CHANGES[change]:
+        connection.execute(f"ALTER TABLE t {step}")
+    connection.execute("INSERT INTO t (id) VALUES (3)")
+    for sql in ("DELETE FROM t WHERE id = 1", "VACUUM FULL t"):
+        connection.execute(sql)
+        assert connection.execute("SELECT id FROM t ORDER BY id").fetchall() == [(2,), (3,)]
+
+
+@pytest.mark.parametrize("option", ["partitioning = 'a b'", "sorted_by = 'a DESC b'", "partitioning = 'bucket(2, a, b)'"])
+def test_no_word_of_a_layout_is_passed_over(connection, schema, option):
+    with pytest.raises(psycopg.errors.InvalidParameterValue):
+        connection.execute(f"CREATE TABLE t (a int, b int) WITH ({option})")

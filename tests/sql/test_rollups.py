@@ -1,10 +1,13 @@
 """Roll-ups: whatever happens to a table, a query gives the same with them as without. A twin of the table, which has none,
 says what is right."""
 
+import contextlib
 import datetime
 import random
+import re
 import urllib.request
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
 import pytest
@@ -120,6 +123,43 @@ def test_answers_are_the_same_whatever_happens(connection, twins):
     assert "buckets" in plan(connection, QUESTIONS[0].format(t=twins[0]))
 
 
+@pytest.mark.parametrize("work", ["created", "appended", "replaced"])
+def test_vacuums_that_meet_all_succeed_and_count_each_row_once(sql_site, conninfo, connection, run, twins, work):
+    table = twins[0]
+    ports = [port for name, port in sql_site.items() if re.fullmatch(r"BENTENG_NODE_\d+_SQL_PORT", name)]
+    connection.execute(f"ALTER TABLE {table} SET (rollup = '1 hour')")
+    connection.execute(f"INSERT INTO {table} VALUES ('2026-03-01', 'kominfo', 'a', 1, 0)")
+    if work != "created":
+        connection.execute(f"VACUUM {table}")
+    day = "2026-03-01" if work == "replaced" else "2026-03-02"
+    connection.execute(f"INSERT INTO {table} VALUES ('{day}', 'kominfo', 'a', 10, 0)")
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(2 * len(ports)) as pool:
+        nodes = [stack.enter_context(psycopg.connect(conninfo, port=port, autocommit=True)) for port in 2 * ports]
+        list(pool.map(lambda node: node.execute(f"VACUUM {table}"), nodes))
+    assert run(f"SELECT sum(rows), sum(octets_sum) FROM {table}_1h") == [(2, 11)]
+    total = f"SELECT count(*), sum(octets) FROM {table}"
+    assert "buckets" in plan(connection, total) and run(total) == [(2, 11)]
+
+
+def test_buckets_that_stand_twice_can_be_repaired(connection, run, twins):
+    """As earlier versions left them, also where the rows have gone."""
+    table, hours = twins[0], f"{twins[0]}_1h"
+    connection.execute(f"INSERT INTO {table} VALUES ('2020-01-01', 'kominfo', 'a', 1, 0), (now(), 'kominfo', 'a', 10, 0)")
+    connection.execute(f"ALTER TABLE {table} SET (rollup = '1 hour', retention = '30 days', \"benteng.upkeep.enabled\" = 'false')")
+    connection.execute(f"VACUUM {table}")
+    connection.execute(f"INSERT INTO {hours} SELECT * FROM {hours}")
+    assert len(run(f"SELECT time, opd, port FROM {hours} GROUP BY time, opd, port HAVING count(*) > 1")) == 2
+    with connection.transaction():
+        connection.execute(
+            f'CREATE TABLE {table}_once AS SELECT DISTINCT ON (time, opd, port) * FROM {hours} ORDER BY time, opd, port, "rows" DESC'
+        )
+        connection.execute(f"TRUNCATE {hours}")
+        connection.execute(f"INSERT INTO {hours} SELECT * FROM {table}_once")
+    connection.execute(f"DROP TABLE {table}_once")
+    connection.execute(f"VACUUM {table}")
+    assert run(f"SELECT octets_sum FROM {hours} ORDER BY time") == [(1,), (10,)]
+
+
 def test_buckets_outlive_rows(connection, twins):
     table, hours = twins[0], f"{twins[0]}_1h"
     connection.execute(
@@ -135,13 +175,21 @@ def test_buckets_outlive_rows(connection, twins):
     assert connection.execute(f"SELECT sum(rows), sum(octets_sum) FROM {hours}").fetchone() == (101, 5950), "all there were"
 
 
-def test_retention_waits_for_a_rollup_that_fails(connection, run, fails, twins):
+def waits_counted(sql_site):
+    with urllib.request.urlopen(f"{sql_site['BENTENG_NODE_1_HTTP_URL']}/metrics", timeout=30) as answer:
+        [count] = re.findall(r"(?m)^benteng_lake_retention_waits_total (\d+)$", answer.read().decode())
+    return int(count)
+
+
+def test_retention_waits_for_a_rollup_that_fails(sql_site, connection, run, fails, twins):
     table = twins[0]
     waits = f"SELECT retention_waits FROM system.tables WHERE name = '{table}'"
     connection.execute(f"CREATE TABLE {table}_1h (n int)")
     connection.execute(f"INSERT INTO {table} VALUES ('2020-01-01', 'kominfo', 'a', 7, 0)")
     connection.execute(f"ALTER TABLE {table} SET (rollup = '1 hour', retention = '30 days')")
+    before = waits_counted(sql_site)
     assert "rename it or drop it" in fails(f"VACUUM {table}")[1]
+    assert waits_counted(sql_site) > before
     assert run(f"SELECT octets FROM {table}") == [(7,)] and run(waits) == [(True,)]
     connection.execute(f"DROP TABLE {table}_1h")
     connection.execute(f"VACUUM {table}")
@@ -213,6 +261,8 @@ def test_rows_that_have_just_arrived_count(connection, sql_site):
 def test_percentiles_come_from_sketches(connection, twins):
     """What is told as approximate may come from buckets: close to what the rows say."""
     table = twins[0]
+    # The site's upkeep, whenever it comes, would take the last row into the buckets.
+    connection.execute(f"ALTER TABLE {table} SET (\"benteng.upkeep.enabled\" = 'false')")
     connection.execute(
         f"INSERT INTO {table} SELECT '2026-03-01'::timestamptz + i * INTERVAL '1 minute', 'kominfo', 'a', i % 1000, power(i % 997, 2) "
         f"FROM generate_series(1, 20000) AS t(i)"
@@ -230,3 +280,32 @@ def test_percentiles_come_from_sketches(connection, twins):
     assert connection.execute(kept).fetchone() == (999,), "buckets can be asked by themselves"
     with pytest.raises(psycopg.errors.Error, match="no sketch"):
         connection.execute("SELECT sketch_percentile('\\x00'::bytea, 0.5)")
+
+
+@pytest.mark.parametrize(
+    ("was", "change", "value", "kept_in"),
+    [
+        ("int", "ALTER COLUMN n TYPE bigint", 2**40, "n_max"),
+        ("real", "ALTER COLUMN n TYPE double precision", 0.1, "n_max"),
+        ("numeric(3, 0)", "ALTER COLUMN n TYPE numeric(20, 0)", 10**17, "n_max"),
+        ("int", "DROP COLUMN n, ADD COLUMN n double precision", 2.75, "n_max_4"),
+    ],
+)
+def test_buckets_follow_the_type_of_their_column(connection, run, schema, was, change, value, kept_in):
+    connection.execute(f"CREATE TABLE t (time timestamptz, n {was}) WITH (rollup = '1 day', retention = '30 days')")
+    for sql in ("INSERT INTO t VALUES ('2020-01-01', 7)", "VACUUM t", f"ALTER TABLE t {change}"):
+        connection.execute(sql)
+    connection.execute(f"INSERT INTO t VALUES (now(), {value})")
+    connection.execute("VACUUM t")
+    total = "SELECT max(n), sum(n) FROM t"
+    assert "buckets" in plan(connection, total) and run(total) == [(value, value)]
+    assert run(f"SELECT {kept_in} FROM t_1d WHERE time < '2021-01-01'") == [(7,)]
+
+
+@pytest.mark.parametrize("rollup", ["", "1 hour"])
+def test_the_ends_of_a_group_outlast_a_nan(connection, run, schema, rollup):
+    connection.execute(f"CREATE TABLE t (time timestamptz, opd text, n double precision) WITH (rollup = '{rollup}')")
+    values = enumerate([("a", 1), ("a", "NaN"), ("a", 5), ("b", "-Infinity"), ("c", "Infinity")])
+    connection.execute("INSERT INTO t VALUES " + ", ".join(f"('2026-03-01 0{at}:00:00', '{opd}', '{n}')" for at, (opd, n) in values))
+    connection.execute("VACUUM t")
+    assert str(run("SELECT min(n), max(n) FROM t GROUP BY opd ORDER BY opd")) == "[(1.0, nan), (-inf, -inf), (inf, inf)]"

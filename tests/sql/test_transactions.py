@@ -39,6 +39,16 @@ def test_nobody_sees_what_is_not_committed(connection, other, table):
     assert connection.execute(f"SELECT * FROM {table}").fetchall() == [(2, "DUA")]
 
 
+def test_of_two_who_empty_and_fill_an_empty_table_one_wins(connection, other, run, table):
+    with connection.transaction():
+        for n, client in enumerate([connection, other]):
+            client.execute(f"TRUNCATE {table}")
+            client.execute(f"INSERT INTO {table} VALUES ({n}, 'satu')")
+    with pytest.raises(psycopg.errors.SerializationFailure):
+        other.commit()
+    assert run(f"SELECT id FROM {table}") == [(0,)]
+
+
 def test_rollback_leaves_nothing(connection, other, table):
     other.execute(f"INSERT INTO {table} VALUES (1, 'satu')")
     other.execute(f"CREATE TABLE {table}_b AS SELECT 1 AS a")

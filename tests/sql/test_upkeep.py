@@ -65,6 +65,23 @@ def test_what_a_savepoint_took_back_goes_and_the_rest_stays(connection, conninfo
     assert connection.execute(f"SELECT id FROM {table}").fetchall() == [(1,)]
 
 
+def test_a_table_that_is_dropped_right_after_a_write_can_be_registered_again(catalog, connection, conninfo, run, table, files):
+    with psycopg.connect(conninfo) as other:
+        # After a savepoint, as after a lost race, the site looks later which files of a write are named.
+        other.execute(f"INSERT INTO {table} VALUES (1, 1)")
+        other.execute("SAVEPOINT a")
+        other.execute("ROLLBACK TO a")
+        other.commit()
+        metadata = catalog.load_table(f"public.{table}").metadata_location
+        connection.execute(f"DROP TABLE {table}")
+        # It has looked once the file of a later write is gone.
+        other.execute(f"CREATE TABLE {table}_b AS SELECT 1 AS a")
+        other.rollback()
+    eventually(lambda: files(f"{table}_b"), [])
+    catalog.register_table(("public", table), metadata)
+    assert run(f"SELECT id, n FROM {table}") == [(1, 1)]
+
+
 def test_vacuum_makes_few_files_of_many(connection, run, table, files):
     for i in range(12):
         connection.execute(f"INSERT INTO {table} VALUES ({i}, 1), ({i}, 2)")

@@ -1,65 +1,28 @@
 """kill -9 of nodes while they write, pack and clean a table, and the verdict over its rows and its files."""
 
-import csv, os, re, signal, subprocess, threading, time
+import signal, time
 
 from .site import Site
+from .statements import RESUME_MAX, Statements
 
 WRITERS = 3
 # Rows of a statement: they come all, or none does.
 ROWS = 40
 # Kills between two looks at everything that was written.
 VERIFY_EVERY = 10
-RESUME_MAX = 60.0
 CLEAN_MAX = 180.0
 TABLE = "pukulan"
-# What a client meets whose node dies, or is not heard: it may ask again. Anything else is a breach.
-RETRYABLE = re.compile(r"SQLSTATE (08|40001|53|57)|cannot log in|connection closed|error communicating")
 
 
-class Writers:
+class Writers(Statements):
     """Clients of all nodes. A batch is written once: acknowledged, or nobody knows."""
 
     def __init__(self, site, draw):
-        self.site, self.draw = site, draw
-        self.acknowledged, self.unknown, self.breaches = {}, set(), []
-        self.reads, self.packs, self.threads = 0, 0, []
+        super().__init__(site, draw)
+        self.acknowledged, self.unknown, self.reads, self.packs = {}, set(), 0, 0
 
-    def run(self, sql, node=None):
-        """Rows of a statement as texts; None if it may be run again."""
-        port = self.site.env[f"BENTENG_NODE_{node or self.draw.choice(self.site.nodes)}_SQL_PORT"]
-        login = {name: value for name, value in self.site.env.items() if name.startswith("PG")}
-        done = subprocess.run([self.site.binary, "sql", "--output", "csv", "-c", sql], capture_output=True, text=True,
-                              stdin=subprocess.DEVNULL, timeout=180, env={**os.environ, **login, "PGPORT": port})
-        if done.returncode == 0:
-            return list(csv.reader(done.stdout.splitlines()))[1:]
-        if not RETRYABLE.search(done.stderr):
-            self.breaches.append(f"{sql[:60]}…: {done.stderr.strip()}")
-        return None
-
-    def must(self, sql, node=None):
-        """As `run`, again and again until it is answered."""
-        until = time.monotonic() + RESUME_MAX
-        while (rows := self.run(sql, node)) is None:
-            if time.monotonic() > until:
-                raise SystemExit(f"not answered within {RESUME_MAX:.0f} s: {sql}")
-            time.sleep(0.2)
-        return rows
-
-    def start(self):
-        self.site.ending.clear()
-        works = [lambda number=number: self.write(number) for number in range(WRITERS)] + [self.pack, self.read]
-        self.threads = [threading.Thread(target=self.repeat, args=[work]) for work in works]
-        for thread in self.threads:
-            thread.start()
-
-    def repeat(self, work):
-        while not self.site.ending.is_set():
-            work()
-
-    def stop(self):
-        self.site.ending.set()
-        for thread in self.threads:
-            thread.join()
+    def works(self):
+        return [lambda number=number: self.write(number) for number in range(WRITERS)] + [self.pack, self.read]
 
     def write(self, writer):
         batch = time.monotonic_ns() * WRITERS + writer

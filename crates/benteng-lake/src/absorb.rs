@@ -48,8 +48,13 @@ impl Lake {
         }
         let session = self.own_session()?;
         for (namespace, name) in catalog.called(&due)? {
-            let state = session.context().state();
-            match commit(&session, &state, (&namespace, &name), &Stop::default()).await {
+            let (own, called) = (session.clone(), name.clone());
+            // A task of its own: a library's panic over one table's row would stop the upkeep of all.
+            let written = self.runtime().run(async move {
+                let state = own.context().state();
+                commit(&own, &state, (&namespace, &called), &Stop::default()).await
+            });
+            match written.await.unwrap_or_else(Err) {
                 // Somebody who changes rows was faster.
                 Ok(_) | Err(Error::Conflict { .. }) => {}
                 Err(e) => tracing::warn!(error = %e, table = %name, "rows that have arrived wait for a file"),

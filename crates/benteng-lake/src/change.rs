@@ -18,7 +18,8 @@ use datafusion::logical_expr::{
     TableSource, WriteOp,
 };
 use futures::TryStreamExt;
-use iceberg::spec::Operation;
+use iceberg::TableRequirement;
+use iceberg::spec::{MAIN_BRANCH, Operation};
 use roaring::RoaringTreemap;
 
 use crate::guard::Stop;
@@ -90,6 +91,10 @@ impl Change {
         let pool = &state.runtime_env().memory_pool;
         let (mut new, mut bound) = (0, false);
         let places = match self.kind {
+            // No file goes by which a race would show: of two who empty and fill it, the rows of both would stand (L1).
+            Kind::Truncate if files.data.is_empty() && session.in_transaction() => {
+                return require_same_rows(&table, "truncate").map(|()| 0);
+            }
             Kind::Truncate => {
                 let deleted = files.deleted(&table, pool, 0..files.data.len()).await?;
                 return empty(&table, &files, &deleted).await;
@@ -150,6 +155,13 @@ impl Change {
         }
         Ok(changed)
     }
+}
+
+/// Makes the commit a `Conflict` if files of a table come or go until then. `what`: for its history.
+pub(crate) fn require_same_rows(table: &Table, what: &str) -> Result<()> {
+    let (r#ref, snapshot_id) = (MAIN_BRANCH.to_owned(), table.metadata.current_snapshot_id());
+    let same = vec![TableRequirement::RefSnapshotIdMatch { r#ref, snapshot_id }];
+    table.catalog.tables.alter(table, same, Vec::new(), what)
 }
 
 /// Takes every file out of a table; returns how many rows that were, by what their files say.

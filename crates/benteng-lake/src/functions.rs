@@ -3,6 +3,7 @@
 
 pub(crate) mod bounded; // the engine's own, where an argument sets the size
 mod clock; // date_trunc
+pub(crate) mod extremes; // min, max
 mod indonesian; // angka, tanggal, rupiah
 mod places; // ST_…
 pub(crate) mod sketches; // sketch, sketch_percentile

@@ -187,7 +187,11 @@ impl Lake {
         for function in functions::all() {
             context.register_udf(function);
         }
-        context.register_udaf(functions::sketches::sketch());
+        for function in
+            [functions::extremes::min(), functions::extremes::max(), functions::sketches::sketch()]
+        {
+            context.register_udaf(function);
+        }
         context.add_optimizer_rule(Arc::new(rollup::Answer));
         context.add_optimizer_rule(Arc::new(Viewed));
         Ok(context)

@@ -22,10 +22,9 @@ use datafusion::logical_expr::{
     Expr, ExprFunctionExt, LogicalPlan, LogicalPlanBuilder, Operator, binary_expr, cast, lit,
 };
 use futures::TryStreamExt;
-use iceberg::TableRequirement;
-use iceberg::spec::{MAIN_BRANCH, PrimitiveType, Schema, TableMetadata};
+use iceberg::spec::{PrimitiveType, Schema, TableMetadata};
 
-use crate::change::Change;
+use crate::change::{Change, require_same_rows};
 use crate::guard::Stop;
 use crate::rollup::{Span, TIME, within};
 use crate::tables::{IcebergTable, PLACE, Table};
@@ -96,9 +95,7 @@ pub(crate) async fn merge(
     let change = Change::merge(coming.name, coming.target.in_files(), source, op);
     if change.run(session, &state, stop).await? == 0 {
         // All of it is in files, if nobody takes those away meanwhile.
-        let (r#ref, snapshot_id) = (MAIN_BRANCH.to_owned(), table.metadata.current_snapshot_id());
-        let same = vec![TableRequirement::RefSnapshotIdMatch { r#ref, snapshot_id }];
-        table.catalog.tables.alter(table, same, Vec::new(), "nothing new has arrived")?;
+        require_same_rows(table, "nothing new has arrived")?;
     }
     Ok(true)
 }

@@ -26,6 +26,7 @@ mod functions; // angka, tanggal, ST_… for every door
 #[cfg(debug_assertions)]
 pub mod fuzz; // what tests/fuzz calls
 mod glob; // which keys a pattern names
+mod grammar; // from tokens to statements: what binds how tightly
 mod guard; // plans that end when they are told to
 mod in_turn; // partitions one after another
 mod insert; // INSERT with fewer values than columns
@@ -56,6 +57,7 @@ mod walk; // through the tree of a statement
 pub use entries::{Entries, FIRST_USER_OID, RelationEntry, RelationKind, SchemaEntry};
 pub use error::{Error, Result, find_cause};
 pub use functions::bounded::arrays::BoundedArrays;
+pub use grammar::parse_tokens;
 pub use lake::{CATALOG, Lake, LakeOptions};
 pub use queries::{QueryLimits, RoleLimits};
 pub use runtime::{QueryRuntime, Running};

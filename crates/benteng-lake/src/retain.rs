@@ -18,6 +18,14 @@ pub(crate) const PROPERTY: &str = "benteng.retention";
 const MONTHS_MAX: i32 = 1200;
 /// The column that says how old a row is.
 const COLUMN: &str = "time";
+/// The counter of retention that was held back.
+const WAITS: &str = "benteng_lake_retention_waits_total";
+
+/// Shows the counter before its first event: `increase` does not see what a series begins with.
+pub(crate) fn describe() {
+    metrics::describe_counter!(WAITS, "Times that rows stayed which a table keeps no longer.");
+    metrics::counter!(WAITS).increment(0);
+}
 
 /// Whether a table with these columns can keep its rows for so long. Errors: `BadArgument`.
 pub(crate) fn check(schema: &Schema, kept: &str) -> Result<()> {
@@ -83,6 +91,7 @@ impl Lake {
                 return rolled_up;
             }
             if rolled_up.is_err() && waits(&now) {
+                metrics::counter!(WAITS).increment(1);
                 tracing::error!(
                     table = now.called(),
                     "retention waits for a roll-up that fails; VACUUM of the table says why"
@@ -92,7 +101,8 @@ impl Lake {
             let session = self.session_within(&now.row.owner)?;
             if let Some(expired) = rollup::expired(&session, &now).await? {
                 let (schema, name) = (quoted(&now.namespace), quoted(&now.name));
-                session.query(format!("DELETE FROM {schema}.{name} WHERE {expired}")).await?;
+                let deleted = session.query(format!("DELETE FROM {schema}.{name} WHERE {expired}")).await;
+                deleted.inspect_err(|_| metrics::counter!(WAITS).increment(1))?;
             }
             rolled_up?;
             // They go by the state without those rows.

@@ -16,6 +16,8 @@ mod cluster; // rows partition by partition
 mod commit; // new metadata, one command
 mod decoded; // column chunks that are asked for again
 mod deletes; // rows that other engines have deleted
+mod dropped; // files of a table that can be registered again
+mod evolved; // partitions whose columns have changed
 mod expire; // old states
 mod gather; // few manifests rather than many
 mod held; // clones

@@ -27,6 +27,7 @@ impl Lake {
     /// Keeps the tables in order until it is dropped. On the threads for queries: to read all that a large table names
     /// takes a thread for long.
     pub fn keep(&self) -> BoxFuture<'_, ()> {
+        retain::describe();
         Box::pin(async move {
             loop {
                 let lake = self.clone();

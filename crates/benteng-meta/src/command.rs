@@ -412,7 +412,7 @@ pub enum Command {
         bucket: BucketId,
         /// Keys that nothing names.
         gone: Vec<String>,
-        /// Keys that something names. None since there is [`Command::SpareFiles`]; older logs have some.
+        /// Keys that stay whatever is committed meanwhile: of a dropped table. Others: [`Command::SpareFiles`].
         spared: Vec<String>,
     },
     /// Takes the fence away from the empty location of a dropped relation.

@@ -72,12 +72,19 @@ pub(super) async fn table(definer: &Definer<'_>, change: AlterTable) -> Result<(
             TableUpdate::SetCurrentSchema { schema_id: -1 },
         ]);
     }
-    if !options.is_empty() {
+    // A column may have taken the name of a partition, which then gets another.
+    let present = metadata.default_partition_spec().as_ref().clone().into_unbound();
+    let clashes = layout::named_apart(&present, &schema, metadata)?.fields() != present.fields();
+    if clashes || !options.is_empty() {
         let default_spec_id = metadata.default_partition_spec_id();
         let default_sort_order_id = metadata.default_sort_order_id();
         requirements.push(TableRequirement::DefaultSpecIdMatch { default_spec_id });
         requirements.push(TableRequirement::DefaultSortOrderIdMatch { default_sort_order_id });
-        updates.extend(laid_out(layout::read(&schema, options)?)?);
+        let mut layout = layout::read(&schema, options)?;
+        if let Some(spec) = layout.partitions.take().or(clashes.then_some(present)) {
+            layout.partitions = Some(layout::named_apart(&spec, &schema, metadata)?);
+        }
+        updates.extend(laid_out(layout)?);
     }
     tables.alter(&table, requirements, updates, if altered { "alter columns" } else { "alter table" })
 }

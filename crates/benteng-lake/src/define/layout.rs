@@ -8,8 +8,10 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
+use datafusion::sql::sqlparser::tokenizer::Token;
 use iceberg::spec::{
-    NullOrder, Schema, SortDirection, SortField, SortOrder, Transform, UnboundPartitionSpec,
+    NullOrder, Schema, SortDirection, SortField, SortOrder, TableMetadata, Transform, UnboundPartitionField,
+    UnboundPartitionSpec,
 };
 
 use super::folded;
@@ -35,10 +37,7 @@ pub(super) fn read(schema: &Schema, mut options: HashMap<String, String>) -> Res
         }
     }
     if let Some(text) = options.remove(last_write::OPTION) {
-        let columns = match text.trim().is_empty() {
-            true => Vec::new(),
-            false => parse(&text, |parser| parser.parse_comma_separated(Parser::parse_identifier))?,
-        };
+        let columns = list(&text, Parser::parse_identifier)?;
         let columns: Vec<String> = columns.iter().map(folded).collect();
         options.insert(last_write::PROPERTY.to_owned(), last_write::property(schema, &columns)?);
     }
@@ -53,15 +52,49 @@ pub(super) fn read(schema: &Schema, mut options: HashMap<String, String>) -> Res
     Ok(Layout { partitions, sort, location, properties: options })
 }
 
-fn parse<T>(text: &str, read: impl FnOnce(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<T> {
+/// The same partitions, with a number behind each name that stands for something else: a column, or an earlier
+/// partition. Other engines show the partitions of all times side by side.
+pub(super) fn named_apart(
+    spec: &UnboundPartitionSpec,
+    schema: &Schema,
+    table: &TableMetadata,
+) -> Result<UnboundPartitionSpec> {
+    let mut fields: Vec<UnboundPartitionField> = Vec::new();
+    for field in spec.fields() {
+        let is_free = |name: &str| {
+            let own = (field.source_id, field.transform);
+            let earlier = table.partition_specs_iter().flat_map(|spec| spec.fields());
+            let meant: Vec<_> =
+                earlier.filter(|old| old.name == name).map(|old| (old.source_id, old.transform)).collect();
+            (meant.is_empty() || meant.contains(&own))
+                && schema.field_by_name(name).is_none_or(|column| (column.id, Transform::Identity) == own)
+                && fields.iter().all(|other| other.name != name)
+        };
+        let (mut name, mut number) = (field.name.clone(), 1_usize);
+        while !is_free(&name) {
+            number += 1;
+            name = format!("{}_{number}", field.name);
+        }
+        fields.push(UnboundPartitionField { name, ..field.clone() });
+    }
+    Ok(UnboundPartitionSpec::builder().add_partition_fields(fields)?.build())
+}
+
+/// All of a text, as terms between commas; it may have none.
+fn list<T>(text: &str, term: impl FnMut(&mut Parser<'static>) -> Result<T, ParserError>) -> Result<Vec<T>> {
+    if text.trim().is_empty() {
+        return Ok(Vec::new());
+    }
     let bad = |e: ParserError| Error::BadArgument(format!("{text:?} cannot be read: {e}"));
     let mut parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(text).map_err(bad)?;
-    read(&mut parser).map_err(bad)
+    let terms = parser.parse_comma_separated(term).map_err(bad)?;
+    parser.expect_token(&Token::EOF).map_err(bad)?;
+    Ok(terms)
 }
 
 fn partitions(schema: &Schema, text: &str) -> Result<UnboundPartitionSpec> {
     let mut builder = UnboundPartitionSpec::builder();
-    for term in parse(text, |parser| parser.parse_comma_separated(Parser::parse_expr))? {
+    for term in list(text, Parser::parse_expr)? {
         let (column, transform) = term_of(&term)?;
         let field = schema.field_by_name(&column).ok_or_else(|| missing(&column))?;
         // Names as other engines give them.
@@ -78,7 +111,7 @@ fn partitions(schema: &Schema, text: &str) -> Result<UnboundPartitionSpec> {
 
 fn order(schema: &Schema, text: &str) -> Result<SortOrder> {
     let mut builder = SortOrder::builder();
-    for term in parse(text, |parser| parser.parse_comma_separated(Parser::parse_order_by_expr))? {
+    for term in list(text, Parser::parse_order_by_expr)? {
         let OrderByExpr { expr, options, .. } = term;
         let (column, transform) = term_of(&expr)?;
         let source_id = schema.field_by_name(&column).ok_or_else(|| missing(&column))?.id;
@@ -111,11 +144,13 @@ fn term_of(term: &Expr) -> Result<(String, Transform)> {
     let (mut column, mut width) = (None, None);
     for argument in &list.args {
         match argument {
-            FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(name))) => {
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(name))) if column.is_none() => {
                 column = Some(folded(name));
             }
             FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Value(value))) => match &value.value {
-                Value::Number(text, _) => width = Some(text.parse::<u32>().map_err(|_| bad())?),
+                Value::Number(text, _) if width.is_none() => {
+                    width = Some(text.parse::<u32>().map_err(|_| bad())?);
+                }
                 _ => return Err(bad()),
             },
             _ => return Err(bad()),

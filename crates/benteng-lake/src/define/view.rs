@@ -4,15 +4,13 @@ use std::collections::HashMap;
 
 use benteng_meta::{LakeRejection, RelationKind, apply};
 use datafusion::sql::sqlparser::ast::CreateView;
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::parser::Parser;
 use iceberg::ViewUpdate;
 use iceberg::spec::ViewVersion;
 use serde_json::json;
 
 use super::Definer;
 use crate::tables::{DIALECT, NewView, called, to_iceberg};
-use crate::{Error, Result, files};
+use crate::{Error, Result, files, grammar};
 
 /// Creates a view, or puts another query under its name.
 pub(super) async fn create(definer: &Definer<'_>, create: CreateView) -> Result<()> {
@@ -32,7 +30,7 @@ pub(super) async fn create(definer: &Definer<'_>, create: CreateView) -> Result<
         }
     };
     let bad = |e: String| Error::BadArgument(format!("the query of the view: {e}"));
-    let mut parsed = Parser::parse_sql(&PostgreSqlDialect {}, &query).map_err(|e| bad(e.to_string()))?;
+    let mut parsed = grammar::parse_text(&query).map_err(|e| bad(e.to_string()))?;
     let statement = parsed.pop().ok_or_else(|| bad("there is none".into()))?;
     let plan = files::plan(definer.state.clone(), statement).await?;
     let schema = to_iceberg(plan.schema().as_arrow())?;

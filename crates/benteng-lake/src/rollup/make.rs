@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use arrow::array::AsArray;
 use arrow::datatypes::{Int64Type, TimestampMicrosecondType};
 use benteng_host::random_u64;
+use benteng_meta::LakeRejection;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use iceberg::spec::{PrimitiveType, Schema};
@@ -13,24 +14,24 @@ use iceberg::spec::{PrimitiveType, Schema};
 use super::known::{ALWAYS, Span, stale, widened};
 use super::{
     Columns, PARTS, Period, ROWS, SKETCH, STATE, State, TIME, is_in_reach, needed_from, part_of, periods,
-    primitive,
+    primitive, sql_type,
 };
 use crate::session::{literal, quoted};
 use crate::tables::{IN_FILES, Table, check_name};
 use crate::{Error, Lake, LakeSession, Result, retain};
 
+/// How often a roll-up that lost a race is looked at again.
+const TRIES: usize = 20;
+
 impl Lake {
     /// Brings the roll-ups of a table up to date. They belong to who owns the table.
     ///
-    /// Errors: `BadArgument`: something else has the name of one, or it is another's; `Conflict`: somebody else was faster.
+    /// Errors: `BadArgument`: something else has the name of one, or it is another's; `Conflict`: others change it all the time.
     pub(crate) fn roll_up<'a>(&'a self, table: &'a Table) -> BoxFuture<'a, Result<()>> {
         async move {
             for period in periods(table.metadata.properties())? {
                 let session = self.session_for(&table.row.owner)?;
-                session.begin();
-                if bring(&session, (&table.namespace, &table.name), period).await? {
-                    session.commit().await?;
-                }
+                bring_and_commit(&session, table, period).await?;
             }
             Ok(())
         }
@@ -45,6 +46,22 @@ pub(crate) async fn expired(session: &LakeSession, table: &Table) -> Result<Opti
     };
     let end = needed.min(kept_from(session, table).await?);
     Ok((end > i64::MIN).then(|| within(&[(i64::MIN, end)], table)))
+}
+
+/// Commits one roll-up as its table is. Who loses a race looks again, and mostly finds the work done (L1).
+async fn bring_and_commit(session: &LakeSession, table: &Table, period: Period) -> Result<()> {
+    for tried in 0..TRIES {
+        session.begin();
+        if !bring(session, (&table.namespace, &table.name), period).await? {
+            return Ok(());
+        }
+        match session.commit().await {
+            Err(Error::Conflict { .. } | Error::Catalog(LakeRejection::RelationExists(_))) => {}
+            done => return done,
+        }
+        table.catalog.tables.give_way(tried).await;
+    }
+    Err(Error::Conflict { table: table.called(), why: "others change its roll-up all the time".to_owned() })
 }
 
 /// Makes one roll-up as its table is. Returns whether there was anything to do.
@@ -68,20 +85,12 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
     let (kept, mut from, mut spans) = (kept_from(session, &table).await?, i64::MIN, None);
     if let (Some(rollup), Some(old)) = (&rollup, &old) {
         from = old.from.max(kept_from(session, rollup).await?);
-        if has_grown(&table, old, &columns) {
+        let is_retyped = adapt(session, &sql_name, rollup, &columns.all(schema)).await?;
+        if !is_retyped && has_grown(&table, old, &columns) {
             spans = stale(&table, rollup, old).await?;
         }
         if from < kept && spans.as_ref().is_none_or(|spans| spans.iter().any(|span| span.0 < kept)) {
             from = whole_from(session, &table, rollup, (from, kept)).await?;
-        }
-        let same = old.tags == columns.tags && old.sketched == columns.sketched;
-        if !same || old.schema != table.metadata.current_schema_id() {
-            for (column, kind) in columns.all(schema) {
-                let column = quoted(&column);
-                session
-                    .query(format!("ALTER TABLE {sql_name} ADD COLUMN IF NOT EXISTS {column} {kind}"))
-                    .await?;
-            }
         }
     } else {
         create(session, &sql_name, &columns.all(schema), period).await?;
@@ -112,9 +121,11 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
         return Ok(false);
     }
     let state = serde_json::to_string(&next).map_err(|e| Error::BadMetadata(e.to_string()))?;
-    let (table, state) = (quoted(name), literal(&state));
-    let set = format!("ALTER TABLE {}.{table} SET (\"{}\" = {state})", quoted(namespace), period.name(STATE));
-    session.query(set).await?;
+    let (name, property, state) = (quoted(name), period.name(STATE), literal(&state));
+    session.query(format!("ALTER TABLE {}.{name} SET (\"{property}\" = {state})", quoted(namespace))).await?;
+    // Done again on top of another's work, buckets would stand twice, and an older state replace a newer one.
+    catalog.work.bind(&rollup);
+    catalog.work.bind_to(&table, &property);
     Ok(true)
 }
 
@@ -201,6 +212,44 @@ fn has_grown(table: &Table, old: &State, columns: &Columns) -> bool {
         && old.sketched == columns.sketched
         && columns.tags.iter().all(is_new)
         && old.tags.iter().all(|tag| columns.tags.contains(tag))
+}
+
+/// Gives a roll-up these columns. One of another type is widened; if it cannot be, it stays with its id behind its name,
+/// for what the table keeps no longer. Returns whether there was such a one.
+async fn adapt(
+    session: &LakeSession,
+    name: &str,
+    rollup: &Table,
+    columns: &[(String, String)],
+) -> Result<bool> {
+    let (schema, mut is_retyped) = (rollup.metadata.current_schema(), false);
+    for (column, kind) in columns {
+        let (field, called) = (schema.field_by_name(column), quoted(column));
+        let add = format!("ADD COLUMN {called} {kind}");
+        let change = match field {
+            None => add,
+            Some(_) if column == TIME || sql_type(schema, column).as_ref() == Some(kind) => continue,
+            Some(_) if widens_to(schema, column, kind) => format!("ALTER COLUMN {called} TYPE {kind}"),
+            Some(old) => {
+                format!("RENAME COLUMN {called} TO {}, {add}", quoted(&format!("{column}_{}", old.id)))
+            }
+        };
+        is_retyped |= field.is_some();
+        session.query(format!("ALTER TABLE {name} {change}")).await?;
+    }
+    Ok(is_retyped)
+}
+
+/// Whether `kind`, as [`sql_type`] writes it, takes all values of a column as they are.
+fn widens_to(schema: &Schema, column: &str, kind: &str) -> bool {
+    match primitive(schema, column) {
+        Some(PrimitiveType::Int) => kind == "BIGINT",
+        Some(PrimitiveType::Float) => kind == "DOUBLE PRECISION",
+        Some(PrimitiveType::Decimal { precision, scale }) => {
+            (*precision..=38).any(|digits| kind == format!("NUMERIC({digits}, {scale})"))
+        }
+        _ => false,
+    }
 }
 
 async fn create(

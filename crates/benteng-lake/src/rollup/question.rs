@@ -8,7 +8,7 @@ use datafusion::common::tree_node::{Transformed, TreeNode};
 use datafusion::common::{Column, TableReference};
 use datafusion::datasource::source_as_provider;
 use datafusion::error::Result;
-use datafusion::functions_aggregate::expr_fn::{max, min, sum};
+use datafusion::functions_aggregate::expr_fn::sum;
 use datafusion::logical_expr::expr::{AggregateFunction, Cast};
 use datafusion::logical_expr::utils::split_conjunction_owned;
 use datafusion::logical_expr::{
@@ -18,7 +18,7 @@ use datafusion::scalar::ScalarValue;
 
 use super::known::{ALWAYS, Rollup, Span};
 use super::{ROWS, SKETCH, TIME, buckets, part_of};
-use crate::functions::sketches;
+use crate::functions::{extremes, sketches};
 use crate::tables::IcebergTable;
 
 /// Everything here is over the columns of the table.
@@ -223,8 +223,8 @@ impl Asked {
     pub(super) fn together(&self) -> Vec<fn(Expr) -> Expr> {
         match &self.kind {
             Kind::Count | Kind::Sum => vec![sum],
-            Kind::Min => vec![min],
-            Kind::Max => vec![max],
+            Kind::Min => vec![|part| extremes::min().call(vec![part])],
+            Kind::Max => vec![|part| extremes::max().call(vec![part])],
             Kind::Avg => vec![sum, sum],
             Kind::Percentile(_) => vec![|part| sketches::sketch().call(vec![part])],
         }

@@ -5,11 +5,9 @@ use std::sync::Arc;
 use arrow::record_batch::RecordBatch;
 use benteng_identity::Role;
 use datafusion::sql::sqlparser::ast::Statement;
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::parser::Parser;
 
 use super::LakeSession;
-use crate::{Error, Lake, QueryLimits, Result, Viewer};
+use crate::{Error, Lake, QueryLimits, Result, Viewer, grammar};
 
 impl Lake {
     /// A session of the site itself. Bounds are for people.
@@ -51,7 +49,7 @@ impl LakeSession {
 /// Reads a statement that was made here.
 pub fn parse(sql: &str) -> Result<Statement> {
     let bad = |e| Error::BadArgument(format!("{sql}: {e}"));
-    let mut parsed = Parser::parse_sql(&PostgreSqlDialect {}, sql).map_err(bad)?;
+    let mut parsed = grammar::parse_text(sql).map_err(bad)?;
     parsed.pop().ok_or_else(|| Error::BadArgument("no statement".to_owned()))
 }
 

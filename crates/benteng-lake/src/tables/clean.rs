@@ -28,8 +28,8 @@ const PAUSE: Duration = Duration::from_secs(20);
 const GATHERED: Duration = Duration::from_secs(10);
 /// The leader looks so often whether there is something to remove.
 const LOOK: Duration = Duration::from_secs(2);
-/// Files of a dropped table stay for so long, in microseconds: until then it can be registered again.
-const DROPPED_KEPT: i64 = 7 * 24 * 3_600_000_000;
+/// How often files are marked that a client wants gone.
+const TRIES: usize = 3;
 /// A file whose writer has ended may still be committed for as long as commands are valid (C4), and a bit.
 const STRAGGLERS: Duration = Duration::from_secs(10);
 
@@ -138,6 +138,7 @@ impl Tables {
         let own = |key: &str| job_of(key).is_some_and(|job| jobs.contains(&job));
         let mut left: HashSet<String> = files_below(catalog, place, "data/", own)?.into_iter().collect();
         left.extend(files_below(catalog, place, "metadata/", own)?);
+        catalog.subtract_dropped(place.bucket, &mut left)?;
         self.subtract_named(catalog, place.bucket, &mut left).await?;
         let busy: HashSet<JobId> = left.iter().filter_map(|key| job_of(key)).collect();
         self.condemn_new(catalog, place.bucket, left).await?;
@@ -176,7 +177,7 @@ impl Tables {
             for (location, row) in &page {
                 let Location { bucket, prefix } = location;
                 let files = query::list_objects(rows, *bucket, prefix, "", query::After::Start, 1)?.0;
-                let long_ago = row.dropped.is_some_and(|at| self.0.group.site_time().0 - at.0 > DROPPED_KEPT);
+                let long_ago = row.dropped.is_some() && !catalog.may_return(row);
                 if files.is_empty() {
                     self.propose(Command::OpenLocation(location.clone())).await?;
                 } else if long_ago && self.0.live.is_due(location, self.0.host.clock.now()) {
@@ -218,6 +219,7 @@ impl Tables {
         bucket: BucketId,
         mut files: HashSet<String>,
     ) -> Result<()> {
+        catalog.subtract_dropped(bucket, &mut files)?;
         self.subtract_named(catalog, bucket, &mut files).await?;
         self.condemn_new(catalog, bucket, files).await
     }
@@ -263,7 +265,14 @@ impl Tables {
             let of_one = marked.iter().take_while(|(other, ..)| other == bucket);
             let all: Vec<String> = of_one.map(|(_, key, _)| key.clone()).collect();
             last = all.last().map(|key| (*bucket, key.clone()));
-            swept += self.examine(&catalog, *bucket, all.into_iter().collect()).await?.len();
+            let mut keys: HashSet<String> = all.into_iter().collect();
+            // Their table would have spared them, but was dropped since. With marks it cannot be registered.
+            let kept = catalog.subtract_dropped(*bucket, &mut keys)?;
+            for some in kept.chunks(TOGETHER) {
+                let (gone, spared) = (Vec::new(), some.to_vec());
+                self.propose(Command::SweepFiles { bucket: *bucket, gone, spared }).await?;
+            }
+            swept += self.examine(&catalog, *bucket, keys).await?.len();
         }
     }
 
@@ -309,11 +318,24 @@ impl Tables {
                 }
             }
             self.subtract_named(&catalog, bucket, &mut left).await?;
-            if left.is_empty() {
-                return Ok(left);
+            let mut gone = HashSet::new();
+            // The leader may take the marks from files of a dropped table in between: they are still there then.
+            for _ in 0..TRIES {
+                if left.is_empty() {
+                    break;
+                }
+                self.condemn(bucket, &left).await?;
+                let marked = self.catalog(&Viewer::site()).await?;
+                let swept = self.examine(&marked, bucket, std::mem::take(&mut left)).await?;
+                let now = self.catalog(&Viewer::site()).await?;
+                for key in swept {
+                    let before = query::object(rows, bucket, &key)?.map(|row| row.blob);
+                    let after = query::object(now.snapshot.rows(), bucket, &key)?.map(|row| row.blob);
+                    let into = if before == after { &mut left } else { &mut gone };
+                    into.insert(key);
+                }
             }
-            self.condemn(bucket, &left).await?;
-            self.examine(&self.catalog(&Viewer::site()).await?, bucket, left).await
+            Ok(gone)
         })
     }
 

@@ -22,6 +22,7 @@ use roaring::RoaringTreemap;
 
 use super::cache::gather;
 use super::catalog::{Table, is_data, split};
+use super::evolved::comparable;
 use super::reader::columns;
 use super::types;
 use crate::{Error, Result};
@@ -84,7 +85,7 @@ impl Files {
             let spec = manifest.partition_spec_id;
             for entry in entries.iter().filter(|entry| entry.is_alive()) {
                 let (file, sequence) = (entry.data_file.clone(), sequence(entry));
-                let scope = (spec, file.partition().clone());
+                let scope = (spec, comparable(&file));
                 if is_data(manifest) {
                     out.data.push(file);
                     out.listed.push((sequence, scope));
@@ -108,7 +109,10 @@ impl Files {
     /// What all rows of a data file have in some columns, by the ids of these: the file itself may leave them out.
     /// `None`: NULL. Source: Iceberg specification, "Column Projection".
     pub(crate) fn constants(&self, metadata: &TableMetadata, number: usize) -> Constants {
-        let Some((_, (spec, values))) = self.listed.get(number) else { return Constants::new() };
+        // The values of its scope are widened for comparing, and may not be of the columns' types.
+        let (Some((_, (spec, _))), Some(file)) = (self.listed.get(number), self.data.get(number)) else {
+            return Constants::new();
+        };
         let fields = metadata.partition_spec_by_id(*spec).map_or(&[][..], |spec| spec.fields());
         let constant = |(field, value): (&PartitionField, Option<&Literal>)| {
             // Of the table as it was, a column that is gone by now.
@@ -123,7 +127,7 @@ impl Files {
                 _ => None,
             }
         };
-        fields.iter().zip(values.iter()).filter_map(constant).collect()
+        fields.iter().zip(file.partition().iter()).filter_map(constant).collect()
     }
 
     /// Names of its delete files.

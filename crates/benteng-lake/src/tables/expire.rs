@@ -73,6 +73,7 @@ impl Tables {
             .await?;
             let after = Table { metadata: next.into(), ..table.clone() };
             subtract(&after, &mut gone).await?;
+            catalog.subtract_dropped(table.row.location.bucket, &mut gone)?;
             // The mark comes first and the commit counts on it: should this end in between, they are named and spared;
             // after the commit they go, whoever is there to remove them (L2).
             self.condemn(table.row.location.bucket, &gone).await?;

@@ -49,6 +49,7 @@ impl Stage<'_> {
         if sizes.len() <= few {
             return Ok(manifests);
         }
+        let kinds = spec.partition_type(table.metadata.current_schema())?;
         let mut all: Vec<Option<ManifestFile>> = manifests.into_iter().map(Some).collect();
         for group in groups(&sizes) {
             let parts: Vec<ManifestFile> = group.iter().filter_map(|at| all[*at].take()).collect();
@@ -57,8 +58,9 @@ impl Stage<'_> {
             let entries: Vec<_> = futures::stream::iter(reads).buffered(READ_AHEAD).try_collect().await?;
             let living = || entries.iter().flat_map(|part| part.iter()).filter(|entry| entry.is_alive());
             if living().next().is_some() {
-                let fill =
-                    |writer: &mut _| living().try_for_each(|entry| again(writer, entry, &HashSet::new()));
+                let fill = |writer: &mut _| {
+                    living().try_for_each(|entry| again(writer, entry, &kinds, &HashSet::new()))
+                };
                 all[group[0]] = Some(self.manifest(spec, ManifestContentType::Data, fill).await?);
             }
         }

@@ -19,7 +19,7 @@ impl Tables {
     /// Begins a clone of a table as it was at `snapshot`, as its transaction sees it.
     ///
     /// Errors: `Denied`; `Catalog(RelationExists | NoSuchNamespace)`; `NotSupported` for a table that the transaction has
-    /// changed itself.
+    /// changed itself; `Conflict`: files of an earlier state are marked.
     pub(crate) async fn clone_table(
         &self,
         source: &Table,
@@ -48,6 +48,10 @@ impl Tables {
         let (catalog, metadata) = (catalog.clone(), Arc::new(metadata));
         let (namespace, name) = (namespace.to_owned(), name.to_owned());
         let clone = Table { catalog, namespace, name, row, metadata, own: false, holds: holds.into() };
+        // Its expiry may have marked them already, and then no epoch moves before they go (L2).
+        if snapshot != source.metadata.current_snapshot_id() {
+            clone.has_its_files().await?;
+        }
         let what = format!("clone {}", source.called());
         clone.catalog.work.keep(&clone, TableMetadata::clone(&clone.metadata), &what, None);
         Ok(())
@@ -156,9 +160,7 @@ impl Table {
     pub(super) async fn held_as_seen(&self, again: bool) -> Result<Vec<Looked>> {
         let rows = self.catalog.snapshot.rows();
         if again && !self.holds.is_empty() {
-            let there = visit(self, |_| true, &mut |uri| is_there(self, uri)).await;
-            let gone = |e: Error| Error::Conflict { table: self.called(), why: e.to_string() };
-            there.map_err(gone)?;
+            self.has_its_files().await?;
         }
         let mut looked = Vec::new();
         for location in self.holds.iter() {
@@ -169,6 +171,12 @@ impl Table {
             looked.push(Looked { location, epoch: row.epoch });
         }
         Ok(looked)
+    }
+
+    /// Whether all that it names is there, and not marked. Errors: `Conflict`.
+    async fn has_its_files(&self) -> Result<()> {
+        let there = Box::pin(visit(self, |_| true, &mut |uri| is_there(self, uri))).await;
+        there.map_err(|e| Error::Conflict { table: self.called(), why: e.to_string() })
     }
 
     /// A clone that was dropped, whose files are still there.

@@ -5,7 +5,9 @@ use std::fmt;
 use std::io::Cursor;
 use std::sync::Arc;
 
-use arrow::array::{Array, AsArray, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray};
+use arrow::array::{
+    Array, ArrayRef, AsArray, Int32Array, Int64Array, RecordBatch, TimestampMicrosecondArray,
+};
 use arrow::compute::{cast, concat_batches, filter_record_batch, max, min};
 use arrow::datatypes::{DataType, Field, SchemaRef, TimeUnit};
 use arrow::ipc::reader::StreamReader;
@@ -21,8 +23,9 @@ use datafusion::common::tree_node::TreeNodeRecursion;
 use datafusion::datasource::table_schema::TableSchema;
 use datafusion::error::{DataFusionError, Result as EngineResult};
 use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::expressions::Column;
 use datafusion::physical_expr::{EquivalenceProperties, Partitioning, PhysicalExpr};
-use datafusion::physical_expr_adapter::BatchAdapterFactory;
+use datafusion::physical_expr_adapter::PhysicalExprAdapterFactory;
 use datafusion::physical_plan::execution_plan::{Boundedness, EmissionType};
 use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
 use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
@@ -274,12 +277,10 @@ impl ExecutionPlan for HotRowsExec {
                 Ok::<_, DataFusionError>((at, batch?))
             }
         });
-        let adapt = BatchAdapterFactory::new(Arc::clone(stored)).with_adapter_factory(Arc::new(ById));
-        let projection = projection.clone();
+        let (stored, projection) = (Arc::clone(stored), projection.clone());
         let rows = read.buffered(AHEAD).map(move |batch| {
             let (at, batch) = batch?;
-            let fitting = adapt.make_adapter(&batch.schema())?.adapt_batch(&batch)?;
-            let mut made = fitting.columns().to_vec();
+            let mut made = adapted(&stored, &batch)?;
             if made.len() < columns.fields().len() {
                 let (at, count) = (i32::try_from(at).unwrap_or(i32::MAX), batch.num_rows());
                 made.push(Arc::new(Int32Array::from_value(at, count)));
@@ -293,6 +294,18 @@ impl ExecutionPlan for HotRowsExec {
         });
         Ok(Box::pin(RecordBatchStreamAdapter::new(self.schema(), rows)))
     }
+}
+
+/// The columns of a batch as its table has them now. Not by `BatchAdapterFactory`: in DataFusion 55 it looks for the batch's
+/// columns among the table's, and a debug build panics once one was dropped.
+fn adapted(stored: &SchemaRef, batch: &RecordBatch) -> EngineResult<Vec<ArrayRef>> {
+    let adapter = ById.create(Arc::clone(stored), batch.schema())?;
+    let mut made = Vec::with_capacity(stored.fields().len());
+    for (at, field) in stored.fields().iter().enumerate() {
+        let column = adapter.rewrite(Arc::new(Column::new(field.name(), at)))?;
+        made.push(column.evaluate(batch)?.into_array(batch.num_rows())?);
+    }
+    Ok(made)
 }
 
 /// Rows as they are stored: an Arrow IPC stream, packed with LZ4 behind its length.

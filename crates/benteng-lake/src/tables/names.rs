@@ -11,7 +11,6 @@ use datafusion::catalog::{CatalogProvider, CatalogProviderList, SchemaProvider, 
 use datafusion::error::Result;
 use datafusion::execution::context::SessionContext;
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::Tokenizer;
 
 use super::catalog::{Catalog, SYSTEM, called};
@@ -20,7 +19,7 @@ use super::past;
 use super::provider::IcebergTable;
 use super::views::View;
 use crate::system::WithTables;
-use crate::{CATALOG, Error, STRUCTURE_MAX, files, rollup, structure};
+use crate::{CATALOG, Error, STRUCTURE_MAX, files, parse_tokens, rollup, structure};
 
 /// Tables of a namespace that are listed at once.
 const TABLES_MAX: usize = 100_000;
@@ -212,8 +211,7 @@ impl Moment {
         if self.read.fetch_add(own, Ordering::Relaxed).saturating_add(own) > STRUCTURE_MAX {
             return Err(Error::TooComplex { limit: STRUCTURE_MAX });
         }
-        let parser = Parser::new(&PostgreSqlDialect {}).with_tokens(tokens).parse_statements();
-        let mut parsed = parser.map_err(|e| bad(e.to_string()))?;
+        let mut parsed = parse_tokens(tokens).map_err(|e| bad(e.to_string()))?;
         let statement = parsed.pop().ok_or_else(|| bad("there is none".into()))?;
         let plan = files::plan(state, statement).await?;
         Ok(ViewTable::new(plan, Some(sql.to_owned())))

@@ -11,13 +11,15 @@ use iceberg::io::FileIO;
 use iceberg::spec::{
     DataContentType, DataFile, FormatVersion, Literal, MAIN_BRANCH, ManifestContentType, ManifestEntry,
     ManifestFile, ManifestListWriter, ManifestWriter, ManifestWriterBuilder, Operation, PartitionSpecRef,
-    Snapshot, SnapshotReference, SnapshotRetention, SnapshotSummaryCollector, Struct, Summary, TableMetadata,
+    SchemaRef, Snapshot, SnapshotReference, SnapshotRetention, SnapshotSummaryCollector, SortOrderRef,
+    Struct, StructType, Summary, TableMetadata,
 };
 
 use super::Tables;
 use super::catalog::{Table, is_data, split};
 use super::commit::updated;
 use super::deletes::{Files, name_of};
+use super::evolved::{fitted, schema_for};
 use super::work::Step;
 use crate::{Error, Result};
 
@@ -33,6 +35,10 @@ pub(crate) struct Exchange {
     /// URIs of the files that go.
     gone: HashSet<String>,
     added: Vec<DataFile>,
+    /// Columns, partitions and order that those were written by.
+    schema: SchemaRef,
+    spec: PartitionSpecRef,
+    order: SortOrderRef,
     /// What lists those that come.
     manifests: Vec<ManifestFile>,
     /// Delete files that were known when the rows of those that go were read.
@@ -61,13 +67,27 @@ impl Tables {
         let stage = Stage::new(self, base, self.snapshot_id());
         // Deletes of other engines must find them, should they come meanwhile.
         let sequence = (operation == Operation::Replace).then(|| base.metadata.last_sequence_number());
-        let manifests = stage.adding(base.metadata.default_partition_spec(), &added, sequence).await?;
+        let schema = Arc::clone(base.metadata.current_schema());
+        let spec = Arc::clone(base.metadata.default_partition_spec());
+        let order = Arc::clone(base.metadata.default_sort_order());
+        let manifests = stage.adding(&spec, &added, sequence).await?;
         let current = base.metadata.current_snapshot_id();
         let deletes = match gone.is_empty() || base.manifests(current).await?.iter().all(is_data) {
             true => HashSet::new(),
             false => Files::of(base, current).await?.delete_names(),
         };
-        let exchange = Exchange { id: stage.id, operation, gone, added, manifests, deletes, sequence };
+        let exchange = Exchange {
+            id: stage.id,
+            operation,
+            gone,
+            added,
+            schema,
+            spec,
+            order,
+            manifests,
+            deletes,
+            sequence,
+        };
         let (metadata, what) = self.exchanged(base, &exchange).await?;
         base.catalog.work.keep(base, metadata, &what, Some(Step::Files(Arc::new(exchange))));
         Ok(())
@@ -76,13 +96,15 @@ impl Tables {
     /// A table after an exchange of files, and what that is in words. The manifests of files that come are written once:
     /// they do not depend on what else the table holds (L1).
     ///
-    /// Errors: `Conflict`: files that go are not there any more.
+    /// Errors: `Conflict`: files that go are not there any more, or those that come would be misread.
     pub(crate) fn exchanged<'a>(
         &'a self,
         base: &'a Table,
         by: &'a Exchange,
     ) -> BoxFuture<'a, Result<(TableMetadata, String)>> {
         Box::pin(async move {
+            by.check_layout(base)?;
+            by.check_required(base)?;
             let stage = Stage::new(self, base, by.id);
             let old = base.manifests(base.metadata.current_snapshot_id()).await?;
             let idle = match old.iter().all(is_data) || by.gone.is_empty() {
@@ -112,11 +134,12 @@ impl Tables {
                 let spec = base.metadata.partition_spec_by_id(manifest.partition_spec_id);
                 let spec = spec
                     .ok_or_else(|| Error::BadMetadata(format!("{} lost a partition spec", base.called())))?;
+                let kinds = spec.partition_type(schema_for(&base.metadata, spec)?)?;
                 let rewritten = stage.manifest(spec, manifest.content, |writer| {
                     entries
                         .iter()
                         .filter(|entry| entry.is_alive())
-                        .try_for_each(|entry| again(writer, entry, gone))
+                        .try_for_each(|entry| again(writer, entry, &kinds, gone))
                 });
                 manifests.push(rewritten.await?);
             }
@@ -124,7 +147,7 @@ impl Tables {
                 return Err(changed_meanwhile(base));
             }
             manifests.extend_from_slice(&by.manifests);
-            let files = Moved { added: &by.added, removed: &removed, lifted: &lifted };
+            let files = Moved { by, removed: &removed, lifted: &lifted };
             self.snapshot(&stage, base, by.operation.clone(), manifests, files).await
         })
     }
@@ -140,7 +163,7 @@ impl Tables {
         files: Moved<'_>,
     ) -> Result<(TableMetadata, String)> {
         let summary = summary(table, operation, files);
-        let (added, count) = (files.added.len(), rows(files.added));
+        let (added, count) = (files.by.added.len(), rows(&files.by.added));
         let what = format!("{} {added} files, {count} rows", summary.operation.as_str());
         let snapshot = stage.snapshot(table, manifests, summary).await?;
         let reference = SnapshotReference::new(stage.id, SnapshotRetention::branch(None, None, None));
@@ -154,6 +177,31 @@ fn changed_meanwhile(table: &Table) -> Error {
 }
 
 impl Exchange {
+    /// Files name their partitions and order by number. Errors: `Conflict`: somebody else has taken a number that the
+    /// transaction dealt out (L1).
+    fn check_layout(&self, base: &Table) -> Result<()> {
+        let spec = base.metadata.partition_spec_by_id(self.spec.spec_id());
+        let order = base.metadata.sort_order_by_id(self.order.order_id);
+        if spec == Some(&self.spec) && (self.order.is_unsorted() || order == Some(&self.order)) {
+            return Ok(());
+        }
+        let why = "its partitions or its order were changed meanwhile".to_owned();
+        Err(Error::Conflict { table: base.called(), why })
+    }
+
+    /// Errors: `Conflict`: a column has become NOT NULL since the files that come were written.
+    fn check_required(&self, base: &Table) -> Result<()> {
+        for now in base.metadata.current_schema().as_struct().fields() {
+            let then = self.schema.field_by_id(now.id);
+            let filled = then.map_or(now.initial_default.is_some(), |then| then.required);
+            if now.required && !filled && !self.added.is_empty() {
+                let why = format!("column {} became NOT NULL meanwhile", now.name);
+                return Err(Error::Conflict { table: base.called(), why });
+            }
+        }
+        Ok(())
+    }
+
     /// Names of the delete files that hold for nothing once it is done.
     ///
     /// Errors: `Conflict`: rows of files that go were deleted since they were read.
@@ -169,18 +217,19 @@ impl Exchange {
 /// What a snapshot changes: data files that come and go, and delete files that are not needed any more.
 #[derive(Clone, Copy)]
 struct Moved<'a> {
-    added: &'a [DataFile],
+    by: &'a Exchange,
     removed: &'a [DataFile],
     lifted: &'a [DataFile],
 }
 
-/// An entry of an old manifest in its successor: it stays, or is noted as removed.
+/// An entry of an old manifest in its successor: it stays, or is noted as removed. `kinds`: of the successor's partitions.
 pub(super) fn again(
     writer: &mut ManifestWriter,
     entry: &ManifestEntry,
+    kinds: &StructType,
     gone: &HashSet<String>,
 ) -> iceberg::Result<()> {
-    let (file, sequence) = (entry.data_file.clone(), entry.sequence_number.unwrap_or_default());
+    let (file, sequence) = (fitted(&entry.data_file, kinds)?, entry.sequence_number.unwrap_or_default());
     if gone.contains(&name_of(&entry.data_file)) {
         writer.add_delete_file(file, sequence, entry.file_sequence_number)
     } else {
@@ -250,7 +299,7 @@ impl<'a> Stage<'a> {
         fill: impl FnOnce(&mut ManifestWriter) -> iceberg::Result<()>,
     ) -> Result<ManifestFile> {
         let uri = self.uri("manifest").await?;
-        let (schema, spec) = (self.table.metadata.current_schema().clone(), spec.as_ref().clone());
+        let (schema, spec) = (Arc::clone(schema_for(&self.table.metadata, spec)?), spec.as_ref().clone());
         let writer = ManifestWriterBuilder::new(self.memory.new_output(&uri)?, Some(self.id), schema, spec);
         let data = content == ManifestContentType::Data;
         let mut writer = match self.table.metadata.format_version() {
@@ -331,12 +380,13 @@ fn rows(files: &[DataFile]) -> u64 {
 /// What a snapshot says of itself: what it changed, and totals. Source: Iceberg specification, "Optional Snapshot
 /// Summary Fields".
 fn summary(table: &Table, operation: Operation, files: Moved<'_>) -> Summary {
-    let Moved { added, removed, lifted } = files;
+    let Moved { by, removed, lifted } = files;
+    let added = by.added.as_slice();
     let metadata = &table.metadata;
     let mut collector = SnapshotSummaryCollector::default();
-    let (schema, spec) = (metadata.current_schema(), metadata.default_partition_spec());
     for file in added {
-        collector.add_file(file, Arc::clone(schema), Arc::clone(spec));
+        // The table's may be others by now, and the library panics at a partition that does not fit.
+        collector.add_file(file, Arc::clone(&by.schema), Arc::clone(&by.spec));
     }
     let mut said = collector.build();
     let bytes = |files: &[DataFile]| files.iter().map(DataFile::file_size_in_bytes).sum::<u64>();

@@ -18,7 +18,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 
 impl Tables {
     /// Waits after a race that another node has won: whoever tries again at once does the others' work for nothing.
-    pub(super) async fn give_way(&self, tried: usize) {
+    pub(crate) async fn give_way(&self, tried: usize) {
         let most = PAUSE.saturating_mul(1 << tried.min(5)).as_micros();
         let pause = u128::from(random_u64(&*self.0.host.random)) % most.max(1);
         sleep(&*self.0.host.clock, Duration::from_micros(u64::try_from(pause).unwrap_or_default())).await;

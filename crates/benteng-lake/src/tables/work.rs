@@ -65,6 +65,8 @@ pub(crate) struct Changed {
     what: String,
     /// Whether its files or its name were changed in a way that holds for the state that was found only.
     bound: bool,
+    /// A property that must still be as it was found.
+    bound_to: Option<(String, Option<String>)>,
     steps: Vec<Step>,
     /// Of a clone: where else its files are.
     pub(crate) holds: Arc<Vec<Location>>,
@@ -203,6 +205,15 @@ impl Work {
         }
     }
 
+    /// Notes that what was done to a table holds only while a property is as in `found`; rows may come and go.
+    pub(crate) fn bind_to(&self, found: &Table, property: &str) {
+        let name = (found.namespace.clone(), found.name.clone());
+        if let Some(Own::There(changed)) = self.lock().relations.get_mut(&name) {
+            changed.bound_to =
+                Some((property.to_owned(), found.metadata.properties().get(property).cloned()));
+        }
+    }
+
     /// Notes that a relation is dropped.
     pub(crate) fn drop(&self, namespace: &str, name: &str, row: &RelationRow) {
         let mut done = self.lock();
@@ -247,8 +258,8 @@ impl Done {
 
 impl Changed {
     fn new(row: RelationRow) -> Changed {
-        let (holds, steps) = (Arc::default(), Vec::new());
-        Changed { row, metadata: None, what: String::new(), bound: false, steps, holds, view: None }
+        let (what, holds, steps) = (String::new(), Arc::default(), Vec::new());
+        Changed { row, metadata: None, what, bound: false, bound_to: None, steps, holds, view: None }
     }
 }
 
@@ -344,7 +355,8 @@ impl Tables {
         if newest.row.version == changed.row.version {
             return Ok(Table { metadata: own.metadata, own: true, ..newest });
         }
-        if changed.bound {
+        let now = newest.metadata.properties();
+        if changed.bound || changed.bound_to.iter().any(|(name, found)| now.get(name) != found.as_ref()) {
             return Err(conflict("somebody else changed it meanwhile"));
         }
         let mut table = newest;

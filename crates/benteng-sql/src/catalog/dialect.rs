@@ -12,7 +12,7 @@ mod values; // lists of rows
 use std::ops::ControlFlow;
 use std::sync::LazyLock;
 
-use benteng_lake::Walk;
+use benteng_lake::{Walk, parse_tokens};
 use datafusion::sql::sqlparser::ast::{
     AccessExpr, Array, BinaryOperator, CharacterLength, DataType, Expr, Fetch, Function, FunctionArg,
     FunctionArgExpr, FunctionArgumentList, FunctionArguments, Ident, Interval, LimitClause, ObjectName,
@@ -56,7 +56,7 @@ pub(crate) fn read(sql: &str) -> Result<Vec<Statement>, ParserError> {
     let tokens = Tokenizer::new(&PostgreSqlDialect {}, sql).tokenize()?;
     let tokens = tokens.into_iter().filter(|token| !matches!(token, Token::Whitespace(_)));
     let tokens = signs::apart(tokens);
-    Parser::new(&PostgreSqlDialect {}).with_tokens(past::named(&tokens)).parse_statements()
+    parse_tokens(past::named(&tokens))
 }
 
 /// The statements of a text, ready for the engine.
