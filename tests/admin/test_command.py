@@ -9,6 +9,7 @@ import threading
 import urllib.error
 import urllib.request
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -196,6 +197,18 @@ def test_two_who_change_an_incident_at_once_do_not_overwrite_each_other(send, na
     key, note = {"Idempotency-Key": str(uuid.uuid4())}, {"action": "note", "note": "sekali"}
     first, second = (send(f"incidents/{opened['id']}", note, headers=key) for _ in range(2))
     assert first == second and first[1]["revision"] == 3
+
+
+def test_a_request_that_comes_again_while_it_is_under_way_is_done_once(send, name):
+    def everywhere(path, body):
+        key = {"Idempotency-Key": str(uuid.uuid4())}
+        with ThreadPoolExecutor(3) as together:
+            first, *others = together.map(lambda node: send(path, body, node, key), (1, 2, 3))
+        assert first[0] == 200 and others == [first, first]
+        return first[1]
+
+    opened = everywhere("incidents", {"kind": "fire", "title": name})
+    assert everywhere(f"incidents/{opened['id']}", {"action": "note", "note": "sekali"})["revision"] == 2
 
 
 def test_the_page_can_be_followed(cli, ask, tell, follow, endpoints, name):

@@ -65,6 +65,19 @@ def test_the_first_files_of_an_agency_may_come_at_once(deliver, ask, opd):
     assert ask(f"SELECT count(*) AS n FROM {opd}.deliveries") == [{"n": 6}]
 
 
+def test_first_deliveries_of_one_dataset_that_meet_make_one_table(deliver, tmp_path):
+    def one(rows):
+        (tmp_path / str(rows)).mkdir()
+        head = "Jumlah Kunjungan Wisatawan;\n;\nNama;Kunjungan\n"
+        content = head + "".join(f"tempat {n};{100 + n * 37 % 89}\n" for n in range(rows))
+        return deliver(content, "--dataset", "kunjungan", name=f"{rows}/kunjungan.csv")
+
+    # The short one is stored while the long one is read.
+    with ThreadPoolExecutor(2) as together:
+        long, short = together.map(one, [20_000, 5])
+    assert long["tables"][0]["table"] == short["tables"][0]["table"]
+
+
 def test_a_delivery_takes_the_place_of_the_last_one(deliver, ask, opd):
     table = deliver(FIRST)["tables"][0]["table"]
     assert deliver(FIRST)["status"] == "unchanged"

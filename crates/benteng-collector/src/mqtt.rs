@@ -25,7 +25,7 @@ use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, BufReader, ReadHalf, WriteHalf, split};
 use tokio::net::TcpStream;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
@@ -66,6 +66,9 @@ enum Fault {
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+
+/// The number of a message, and what says that it is stored.
+type Arrival = (u16, oneshot::Receiver<()>);
 
 /// A session with a broker.
 struct Session {
@@ -190,22 +193,27 @@ impl Session {
     /// Takes what comes until `over` returns, then ends in order: what is under way is stored and acknowledged.
     async fn hear(self, intake: &Arc<Intake>, over: impl Future<Output = ()>) -> Result<(), Fault> {
         let Session { mut from, to, beat } = self;
+        let (arrived, arrivals) = mpsc::channel(usize::from(IN_FLIGHT));
         let (stored, acknowledged) = mpsc::channel(usize::from(IN_FLIGHT));
         let reading = async move {
             let mut messages = JoinSet::new();
             tokio::select! {
-                fault = read(&mut from, intake, &mut messages, &stored, beat * 3) => {
+                fault = read(&mut from, intake, &mut messages, &arrived, beat * 3) => {
                     let Err(fault) = fault;
                     return Err(fault);
                 }
                 () = over => {}
             }
-            drop(stored);
+            drop(arrived);
             let _ = timeout(DRAIN, async { while messages.join_next().await.is_some() {} }).await;
             messages.shutdown().await;
             Ok(())
         };
-        tokio::try_join!(reading, write(to, acknowledged, beat)).map(drop)
+        let ordering = async move {
+            in_order(arrivals, intake, stored).await;
+            Ok::<(), Fault>(())
+        };
+        tokio::try_join!(reading, ordering, write(to, acknowledged, beat)).map(drop)
     }
 }
 
@@ -214,7 +222,7 @@ async fn read(
     from: &mut (impl AsyncRead + Unpin),
     intake: &Arc<Intake>,
     messages: &mut JoinSet<()>,
-    stored: &mpsc::Sender<u16>,
+    arrived: &mpsc::Sender<Arrival>,
     silence: Duration,
 ) -> Result<Infallible, Fault> {
     loop {
@@ -229,28 +237,43 @@ async fn read(
         let rest = header.rest(from, benteng_events::BODY_MAX);
         match timeout(DELIVERY, rest).await.map_err(|_| Fault::Silent)?? {
             Packet::Message(message) => {
-                let (intake, stored, key) = (Arc::clone(intake), stored.clone(), intake.key(&message));
+                let (intake, number, key) = (Arc::clone(intake), message.number, intake.key(&message));
+                let (done, taken) = oneshot::channel();
                 messages.spawn(async move {
-                    let number = message.number;
                     intake.take(message, key).await;
                     drop(room);
-                    if let Some(number) = number {
-                        intake.close(number);
-                        // Without a connection the broker sends it again.
-                        let _ = stored.send(number).await;
-                    }
+                    let _ = done.send(());
                 });
+                if let Some(number) = number {
+                    arrived.send((number, taken)).await.map_err(|_| Fault::Defect)?;
+                }
             }
             Packet::Subscribed(codes) => {
-                for (topics, _) in
-                    intake.broker.subscriptions.iter().zip(codes).filter(|(_, code)| *code >= 0x80)
-                {
-                    tracing::warn!(broker = %intake.broker.address, topic = %topics.filter, "the broker refuses a subscription; let the user read the topic there");
+                for (topics, code) in intake.broker.subscriptions.iter().zip(codes) {
+                    let (broker, topic) = (&intake.broker.address, &topics.filter);
+                    if code >= 0x80 {
+                        tracing::warn!(%broker, %topic, "the broker refuses a subscription; let the user read the topic there");
+                    } else if code == 0 {
+                        tracing::warn!(%broker, %topic, "the broker grants only QoS 0, so messages are lost when a node or its connection fails; allow QoS 1 there");
+                    }
                 }
             }
             Packet::Ended { code, why } => return Err(refused(code, &why)),
             Packet::Connected { .. } | Packet::Yes => {}
         }
+    }
+}
+
+/// Passes on what is stored in the order of its arrival (MQTT-4.6.0-2): some brokers forget all that came before what is
+/// acknowledged. So it ends at a message whose work was broken off.
+async fn in_order(mut arrivals: mpsc::Receiver<Arrival>, intake: &Intake, stored: mpsc::Sender<u16>) {
+    while let Some((number, taken)) = arrivals.recv().await {
+        if taken.await.is_err() {
+            return;
+        }
+        intake.close(number);
+        // Without a connection the broker sends it again.
+        let _ = stored.send(number).await;
     }
 }
 

@@ -85,11 +85,13 @@ async fn deliver(
     let mut owners = Known::default();
     while let Some(mut parcel) = parcels.recv().await {
         owners.name(&feeds, &mut parcel.tables).await;
-        if !store(&feeds, &parcel).await {
-            lost(door, parcel.len());
+        let stored = store(&feeds, &parcel).await;
+        metrics::counter!("benteng_collector_rows_total", "door" => door).increment(stored);
+        if stored < parcel.len() {
+            // It is not known whose rows are missing, so nobody is answered (I1).
+            lost(door, parcel.len() - stored);
             continue;
         }
-        metrics::counter!("benteng_collector_rows_total", "door" => door).increment(parcel.len());
         for (socket, (to, answer)) in socket.iter().cycle().zip(&parcel.answers) {
             if let Err(e) = socket.send_to(answer, to).await {
                 tracing::debug!(%to, error = %e, "a device did not get its answer; it will send again");
@@ -123,17 +125,17 @@ impl Known {
     }
 }
 
-/// Stores a batch, known by a number of its own: tried again, it is not there twice (H5).
-async fn store(feeds: &Feeds, parcel: &Parcel) -> bool {
+/// Stores a batch, known by a number of its own: tried again, it is not there twice (H5). Returns how many rows are stored.
+async fn store(feeds: &Feeds, parcel: &Parcel) -> u64 {
     let key = Some(Uuid::new_v4().into_bytes());
     let mut left = TRIES;
     loop {
-        let error = match feeds.store(&Viewer::site().0, SCHEMA, key, parcel.tables.clone()).await {
+        let error = match feeds.store(&Viewer::site().0, SCHEMA, key, parcel.tables.clone(), None).await {
             Ok(unfit) => {
-                for unfit in unfit {
+                for unfit in &unfit {
                     tracing::warn!(table = %unfit.table, rows = unfit.rows, why = %unfit.why, "rows do not fit their table");
                 }
-                return true;
+                return parcel.len().saturating_sub(unfit.iter().map(|unfit| unfit.rows).sum());
             }
             Err(e) => e,
         };
@@ -143,7 +145,7 @@ async fn store(feeds: &Feeds, parcel: &Parcel) -> bool {
         left = left.saturating_sub(cost(&error));
         if left == 0 {
             tracing::warn!(rows = parcel.len(), %error, "rows of devices are lost");
-            return false;
+            return 0;
         }
         sleep(PAUSE).await;
     }

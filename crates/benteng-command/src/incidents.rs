@@ -47,10 +47,14 @@ impl Incidents {
         if let Some(done) = self.done(&change).await? {
             return Ok(done);
         }
-        for _ in 0..TRIES {
-            let opened = new.clone().open(number(), &by(who, &change))?;
-            if self.add(who, &opened).await? {
-                return Ok(opened);
+        for tried in 0..TRIES {
+            let opened = new.clone().open(number(&change, tried), &by(who, &change))?;
+            // `add` knows the numbers of the last hour alone (H5).
+            if self.find(&opened.id).await?.first().is_some_and(|first| first.change != change) {
+                continue;
+            }
+            if let Some(done) = self.add(who, &opened).await? {
+                return Ok(done);
             }
         }
         Err(benteng_ingest::Error::Busy.into())
@@ -73,14 +77,18 @@ impl Incidents {
         }
         for _ in 0..TRIES {
             let history = self.find(id).await?;
+            // The same request, which was still under way.
+            if let Some(done) = history.iter().find(|one| one.change == known_by) {
+                return Ok(done.clone());
+            }
             let Some(newest) = history.last() else { return Err(Error::NoSuchIncident(id.to_owned())) };
             if change.revision.is_some_and(|seen| seen != newest.revision) {
                 let Incident { who, action, .. } = newest.clone();
                 return Err(Error::Changed { id: id.to_owned(), who, action });
             }
             let next = newest.after(change, &by(who, &known_by))?;
-            if self.add(who, &next).await? {
-                return Ok(next);
+            if let Some(done) = self.add(who, &next).await? {
+                return Ok(done);
             }
         }
         Err(benteng_ingest::Error::Busy.into())
@@ -125,15 +133,15 @@ impl Incidents {
         Ok(authorize(who, right, Resource::Table { schema: SCHEMA, name: TABLE, owner })?)
     }
 
-    /// Adds a revision, unless somebody else has taken its number.
-    async fn add(&self, who: &Arc<Principal>, incident: &Incident) -> Result<bool> {
+    /// Adds a revision, unless somebody else has taken its number. Returns what its request has done.
+    async fn add(&self, who: &Arc<Principal>, incident: &Incident) -> Result<Option<Incident>> {
         let key = known_by(&[incident.id.as_bytes(), b"\0", &incident.revision.to_le_bytes()]);
         let row = Rows { table: TABLE.to_owned(), rows: rows::row(incident, columns())? };
-        let unfit = self.0.store(who, SCHEMA, Some(key), vec![row]).await?;
+        let unfit = self.0.store(who, SCHEMA, Some(key), vec![row], None).await?;
         if let Some(Unfit { why, .. }) = unfit.first() {
             return Err(Error::Invalid(why.clone()));
         }
-        Ok(self.done(&incident.change).await?.is_some())
+        self.done(&incident.change).await
     }
 }
 
@@ -145,9 +153,10 @@ fn change_id(request: Option<RequestKey>) -> String {
     request.map_or_else(Uuid::new_v4, Uuid::from_bytes).simple().to_string()
 }
 
-/// A number for a new incident: a thousand million are there, and one that is taken is not taken again.
-fn number() -> String {
-    let random = Uuid::new_v4().into_bytes();
+/// A number for a new incident: a thousand million are there, and one that is taken is not taken again. A request that
+/// comes twice at once asks for the same one, and so opens one incident.
+fn number(change: &str, tried: usize) -> String {
+    let random = known_by(&[format!("{change} {tried}").as_bytes()]);
     let letters: Vec<char> =
         random.iter().take(6).map(|octet| char::from(LETTERS[usize::from(*octet) % LETTERS.len()])).collect();
     let (first, second) = letters.split_at(3);
@@ -199,7 +208,7 @@ mod tests {
             time: DateTime::from_timestamp_micros(1_766_300_000_123_456).unwrap_or_default(),
             change: "c",
         };
-        let mut incident = new.open(number(), &by).expect("it has all it needs");
+        let mut incident = new.open(number("c", 0), &by).expect("it has all it needs");
         incident.assigned = vec!["bpbd".into(), "damkar".into()];
         let row = rows::row(&incident, columns()).expect("its columns");
         assert_eq!(rows::read::<Incident>(&[row]).expect("the same columns"), [incident]);

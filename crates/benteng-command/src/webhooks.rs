@@ -65,7 +65,7 @@ impl Webhooks {
         let time = Field::new("time", DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())), true);
         let columns = Schema::new(vec![text("name"), time, text("who"), text("rules")]);
         let table = Rows { table: TABLE.to_owned(), rows: rows::row(&row, Arc::new(columns))? };
-        self.feeds.store(who, SCHEMA, None, vec![table]).await?;
+        self.feeds.store(who, SCHEMA, None, vec![table], None).await?;
         self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(name);
         Ok(())
     }

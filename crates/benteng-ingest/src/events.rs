@@ -19,6 +19,8 @@ pub const SCHEMA: &str = "command_center";
 
 /// The table there.
 pub const TABLE: &str = "events";
+/// Beside it: messages that it would not take, of senders who cannot be told so.
+pub const ASIDE: &str = "events_aside";
 /// An event that is younger is known again by its key alone (H5); of an older one the table is asked, too: feeds tell for
 /// days what happened once.
 const YOUNG: i64 = 1800 * 1_000_000;
@@ -61,23 +63,39 @@ impl Told {
         }))
     }
 
-    /// Stores the events that the table does not have yet. Returns as [`Feeds::store_within`] does.
-    pub async fn store(self, feeds: &Feeds, who: &Arc<Principal>, room: Option<&Room>) -> Result<Vec<Unfit>> {
-        let Told { rows, keys, old } = self;
-        let table = |rows| Rows { table: TABLE.to_owned(), rows };
-        if keys.len() > APART {
-            let all: Option<Vec<RequestKey>> = keys.into_iter().collect();
-            let key = all.map(|keys| known_by(&[keys.as_flattened()]));
-            return feeds.store_within(who, SCHEMA, key, vec![table(rows)], room).await;
-        }
+    /// Stores the events that the table does not have yet. Returns as [`Feeds::store`] does.
+    pub async fn store(
+        &self,
+        feeds: &Feeds,
+        who: &Arc<Principal>,
+        room: Option<&Room>,
+    ) -> Result<Vec<Unfit>> {
         let mut known = HashSet::new();
-        for asked in old.chunks(ASKED) {
-            known.extend(stored(feeds, asked).await?);
+        if self.keys.len() <= APART {
+            for asked in self.old.chunks(ASKED) {
+                known.extend(stored(feeds, asked).await?);
+            }
         }
-        let is_new = |(_, key): &(usize, Option<RequestKey>)| key.is_none_or(|key| !known.contains(&key));
-        let new = keys.into_iter().enumerate().filter(is_new);
-        let requests = new.map(|(at, key)| (key, table(rows.slice(at, 1)))).collect();
-        feeds.store_each(who, SCHEMA, requests, room).await
+        feeds.store_each(who, SCHEMA, self.requests(TABLE, &known), room).await
+    }
+
+    /// Stores all the events in [`ASIDE`]; returns once they are durable. Errors: `Conflict`, they do not fit there either.
+    pub async fn set_aside(&self, feeds: &Feeds, who: &Arc<Principal>) -> Result<()> {
+        let requests = self.requests(ASIDE, &HashSet::new());
+        match feeds.store_each(who, SCHEMA, requests, None).await?.pop() {
+            Some(Unfit { table, why, .. }) => Err(benteng_lake::Error::Conflict { table, why }.into()),
+            None => Ok(()),
+        }
+    }
+
+    fn requests(&self, table: &str, known: &HashSet<RequestKey>) -> Vec<(Option<RequestKey>, Rows)> {
+        let (keys, table) = (self.keys.iter().copied(), |rows| Rows { table: table.to_owned(), rows });
+        if self.keys.len() > APART {
+            let all: Option<Vec<RequestKey>> = keys.collect();
+            return vec![(all.map(|keys| known_by(&[keys.as_flattened()])), table(self.rows.clone()))];
+        }
+        let new = keys.enumerate().filter(|(_, key)| key.is_none_or(|key| !known.contains(&key)));
+        new.map(|(at, key)| (key, table(self.rows.slice(at, 1)))).collect()
     }
 }
 

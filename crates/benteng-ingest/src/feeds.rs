@@ -101,18 +101,8 @@ impl Feeds {
     /// with what the tables could not hold. `key`: what the request is known by; sent again, it is not stored twice (H5).
     ///
     /// Errors: some of it may be stored; sent again under its key it is complete.
+    /// Cancellation: `room` stays taken for as long as any of the rows wait for their table.
     pub async fn store(
-        &self,
-        who: &Arc<Principal>,
-        schema: &str,
-        key: Option<RequestKey>,
-        tables: Vec<Rows>,
-    ) -> Result<Vec<Unfit>> {
-        self.store_within(who, schema, key, tables, None).await
-    }
-
-    /// As [`Feeds::store`]. Cancellation: `room` stays taken for as long as any of the rows wait for their table.
-    pub async fn store_within(
         &self,
         who: &Arc<Principal>,
         schema: &str,
@@ -136,7 +126,7 @@ impl Feeds {
         self.store_each(who, schema, requests, room).await
     }
 
-    /// As [`Feeds::store_within`], for rows that are each known by a key of their own.
+    /// As [`Feeds::store`], for rows that are each known by a key of their own.
     pub async fn store_each(
         &self,
         who: &Arc<Principal>,
@@ -257,9 +247,7 @@ impl Feeds {
         *batch = kept;
         let Some(table) = table.filter(|_| !batch.is_empty()) else { return Ok(Vec::new()) };
         let columns = table.columns()?;
-        let (count, nulls) = together(&columns, batch);
-        // What an earlier try has left came after these (H6).
-        later.splice(..0, batch.drain(count..));
+        let nulls = together(&columns, batch, later);
         let nulls = self.0.nulls.acquire_many(u32::try_from(nulls >> 20).unwrap_or_default());
         let _nulls = nulls.await.map_err(|_| benteng_lake::Error::Cancelled)?;
         let (mut arrived, mut unfit) = (Vec::with_capacity(batch.len()), Vec::with_capacity(batch.len()));
@@ -380,18 +368,25 @@ pub fn now() -> Micros {
     Micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
 }
 
-/// How many of the first requests are written together, one at least, and the bytes of their NULLs.
-fn together(columns: &Schema, batch: &[Waiting]) -> (usize, usize) {
-    let mut nulls = 0;
-    for (at, waiting) in batch.iter().enumerate() {
-        // Who would need too many gets none.
-        let more = fit::nulls(columns, &waiting.rows).unwrap_or_default();
-        if at > 0 && nulls + more > BATCH_NULLS {
-            return (at, nulls);
+/// Keeps the first requests, which are written together, and returns the bytes of their NULLs. Who would need too many
+/// alone is answered; the others are left for `later`.
+fn together(columns: &Schema, batch: &mut Vec<Waiting>, later: &mut Vec<Waiting>) -> usize {
+    let (mut nulls, mut rest) = (0, std::mem::take(batch).into_iter());
+    while let Some(waiting) = rest.next() {
+        match fit::nulls(columns, &waiting.rows) {
+            Ok(more) if batch.is_empty() || nulls + more <= BATCH_NULLS => {
+                nulls += more;
+                batch.push(waiting);
+            }
+            Ok(_) => {
+                // What an earlier try has left came after these (H6).
+                later.splice(..0, std::iter::once(waiting).chain(rest));
+                break;
+            }
+            Err(e) => drop(waiting.done.send(Err(e.into()))),
         }
-        nulls += more;
     }
-    (batch.len(), nulls)
+    nulls
 }
 
 /// The next rows; `None` after a while without any. What came in the last moment is not lost.

@@ -269,6 +269,13 @@ impl Files {
             }
             None => Vec::new(),
         };
+        // These names are newer than `last`: tables of a delivery since would be taken for another dataset's.
+        let outside = self.lake.session(Arc::clone(who), &self.lake.template()?)?;
+        let newest = ledger::last(&outside, &receipt.opd, &receipt.dataset).await?;
+        if newest.as_ref().map(|one| &one.sha256) != last.as_ref().map(|one| &one.sha256) {
+            let why = "the dataset was delivered meanwhile".to_owned();
+            return Err(benteng_lake::Error::Conflict { table: format!("{}.deliveries", receipt.opd), why });
+        }
         let there: HashMap<String, RelationKind> =
             there.into_iter().map(|(name, row)| (name, row.kind)).collect();
         let earlier = last.map(|last| last.made).unwrap_or_default();

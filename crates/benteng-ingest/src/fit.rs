@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use arrow::array::{Array, ArrayRef, BooleanArray, RecordBatch, new_null_array};
+use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, new_null_array};
 use arrow::compute::kernels::cmp::not_distinct;
-use arrow::compute::{CastOptions, cast_with_options, filter_record_batch};
+use arrow::compute::{CastOptions, cast_with_options, filter};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use benteng_lake::{Error, Result, literal, quoted};
+use benteng_lake::{Error, Result, SHOWN_AS, literal, quoted, uuid_of};
 use datafusion::error::DataFusionError;
 
 /// Columns of a table: tags that carry values fill it otherwise (pain 25).
@@ -147,8 +147,8 @@ fn null_bits(of: &DataType) -> usize {
 }
 
 /// Rows with the columns of a table. A value that its column cannot hold as it is sets its row aside.
+/// Ask [`nulls`] first what that takes.
 pub(crate) fn to(columns: &SchemaRef, rows: &RecordBatch) -> Result<Fitted> {
-    nulls(columns, rows)?;
     let engine = DataFusionError::from;
     let (mut made, mut refused): (Vec<ArrayRef>, _) =
         (Vec::with_capacity(columns.fields().len()), Vec::new());
@@ -158,20 +158,23 @@ pub(crate) fn to(columns: &SchemaRef, rows: &RecordBatch) -> Result<Fitted> {
             made.push(new_null_array(column.data_type(), rows.num_rows()));
             continue;
         };
-        if sent.data_type() == column.data_type() {
+        let is_uuid = column.metadata().get(SHOWN_AS).is_some_and(|name| name == "uuid");
+        if sent.data_type() == column.data_type() && !is_uuid {
             made.push(Arc::clone(sent));
             continue;
         }
+        let kind = if is_uuid { "UUIDs".to_owned() } else { column.data_type().to_string() };
         let unlike = |_| {
             Error::BadArgument(format!(
-                "column {:?} holds {}, and {} was sent; send that, or use another name",
+                "column {:?} holds {kind}, and {} was sent; send that, or use another name",
                 column.name(),
-                column.data_type(),
                 sent.data_type()
             ))
         };
-        let held = cast_with_options(sent, column.data_type(), &SAFE).map_err(unlike)?;
-        if sent.data_type().equals_datatype(column.data_type()) {
+        let mut held = cast_with_options(sent, column.data_type(), &SAFE).map_err(unlike)?;
+        if is_uuid {
+            held = uuids(&held);
+        } else if sent.data_type().equals_datatype(column.data_type()) {
             // Lists whose elements are called otherwise.
             made.push(held);
             continue;
@@ -182,9 +185,8 @@ pub(crate) fn to(columns: &SchemaRef, rows: &RecordBatch) -> Result<Fitted> {
         let bad = same.len() - same.true_count();
         if bad > 0 {
             let why = format!(
-                "column {:?} holds {}, and these rows have {} that do not fit; send that, or use another name",
+                "column {:?} holds {kind}, and these rows have {} that do not fit; send that, or use another name",
                 column.name(),
-                column.data_type(),
                 sent.data_type()
             );
             refused.push((u64::try_from(bad).unwrap_or(u64::MAX), why));
@@ -195,17 +197,26 @@ pub(crate) fn to(columns: &SchemaRef, rows: &RecordBatch) -> Result<Fitted> {
         }
         made.push(held);
     }
-    let rows = RecordBatch::try_new(Arc::clone(columns), made).map_err(engine)?;
-    let rows = match fits {
-        Some(fits) => filter_record_batch(&rows, &fits).map_err(engine)?,
-        None => rows,
-    };
+    if let Some(fits) = fits {
+        for values in &mut made {
+            *values = filter(values.as_ref(), &fits).map_err(engine)?;
+        }
+    }
+    // A NULL in a NOT NULL column: sending again does not help.
+    let lacking = |e| Error::BadArgument(format!("{e}; send a value for it in each row"));
+    let rows = RecordBatch::try_new(Arc::clone(columns), made).map_err(lacking)?;
     Ok(Fitted { rows, refused })
+}
+
+/// NULL for each text that is no UUID: no file could take its row, nor any that came after it.
+fn uuids(texts: &ArrayRef) -> ArrayRef {
+    let texts = texts.as_string::<i32>().iter();
+    Arc::new(texts.map(|text| text.filter(|text| uuid_of(text).is_ok())).collect::<StringArray>())
 }
 
 #[cfg(test)]
 mod tests {
-    use arrow::array::{AsArray, Float64Array, Int64Array, StringArray};
+    use arrow::array::{Float64Array, Int64Array};
     use arrow::datatypes::{Field, Float64Type, Int64Type};
 
     use super::*;

@@ -147,7 +147,17 @@ async fn soon<T>(taken: impl Future<Output = Result<T, AcquireError>>) -> Result
 
 #[cfg(test)]
 mod tests {
+    use arrow::array::RecordBatch;
+    use arrow::datatypes::Schema;
+    use benteng_lake::{Lake, LakeOptions, StoreSource, SystemSnapshot, SystemSource, Viewer};
+    use benteng_telemetry::Rows;
+    use datafusion::object_store::ObjectStore;
+    use datafusion::object_store::memory::InMemory;
+    use futures::FutureExt;
+    use futures::future::{BoxFuture, pending};
+
     use super::*;
+    use crate::Feeds;
 
     const BYTES: usize = 32 << 20;
 
@@ -180,5 +190,37 @@ mod tests {
         drop(heavy);
         second.await.expect("room");
         turn().await.expect("a turn");
+    }
+
+    /// What a lake without tables stands on.
+    #[derive(Debug)]
+    struct NoSite;
+
+    impl StoreSource for NoSite {
+        fn store(&self, _: &Viewer, _: &str) -> Arc<dyn ObjectStore> {
+            Arc::new(InMemory::new())
+        }
+    }
+
+    impl SystemSource for NoSite {
+        fn snapshot(&self) -> BoxFuture<'static, benteng_lake::Result<Arc<dyn SystemSnapshot>>> {
+            pending().boxed()
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn i7_rows_of_a_sender_who_hangs_up_are_counted_until_their_work_ends() {
+        let spill = tempfile::tempdir().expect("a folder");
+        let (host, options) = (benteng_host::real::host(), LakeOptions::small(spill.path()));
+        let lake = Lake::over(&host, Arc::new(NoSite), Arc::new(NoSite), options).expect("a lake");
+        let feeds = Feeds::new(lake, BYTES, 1);
+        let room = feeds.room(BYTES / 2).await.expect("all there is");
+        let rows = Rows { table: "m".into(), rows: RecordBatch::new_empty(Arc::new(Schema::empty())) };
+        // There is one thread: the table's task does not run before this one waits.
+        let answer = feeds.store(&Viewer::site().0, "s", None, vec![rows], Some(&room)).now_or_never();
+        assert!(answer.is_none(), "the sender is gone before its answer");
+        drop(room);
+        assert!(feeds.room(1).now_or_never().is_none(), "its rows still wait");
+        feeds.room(BYTES / 2).await.expect("all is given back");
     }
 }

@@ -18,6 +18,8 @@ use crate::rules::Broker;
 /// Between two tries while the site is busy, the first and the longest. There is no last one: the broker waits, too.
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+/// A message that fails by itself for so long is set aside: none behind it is acknowledged meanwhile.
+const PATIENCE: Duration = Duration::from_secs(300);
 /// Between two lines of the log that say the same of many messages.
 const QUIET: Duration = Duration::from_secs(10);
 
@@ -82,12 +84,13 @@ impl Intake {
     /// Cancellation: some may be stored; under the same key they are not stored twice.
     pub(super) async fn take(self: &Arc<Self>, message: Message, key: Key) {
         let (message, arrived, mut pause) = (Arc::new(message), now(), PAUSE);
+        let began = Instant::now();
         loop {
             let (intake, body) = (Arc::clone(self), Arc::clone(&message));
             let read = tokio::task::spawn_blocking(move || intake.read(&body, arrived, key)).await;
             let Ok(read) = read else { return self.refuse(&message, 1, "it met a defect of this node") };
             let stored = match read {
-                Ok((decoded, told)) => self.store(&message, &decoded, told).await,
+                Ok((decoded, told)) => self.store(&message, &decoded, told, began.elapsed()).await,
                 Err(why) => return self.refuse(&message, 1, why),
             };
             match stored {
@@ -124,9 +127,11 @@ impl Intake {
         message: &Message,
         decoded: &Decoded,
         told: benteng_ingest::Result<Option<Told>>,
+        waited: Duration,
     ) -> benteng_ingest::Result<()> {
         let refuse = |count, why: &str| self.refuse(message, count, why);
-        heard::store(&self.feeds, "mqtt", decoded, told, refuse).await?;
+        heard::store(&self.feeds, "mqtt", decoded, told, |error: &Error| lasts(error, waited), refuse)
+            .await?;
         if !decoded.links.is_empty() {
             self.refuse(message, 1, "it only points to alerts; publish those");
         }
@@ -168,6 +173,11 @@ fn content(message: &Message) -> Key {
     known_by(&[message.topic.as_bytes(), b"\0", message.payload.as_deref().unwrap_or_default()])
 }
 
+/// Whether a message that has `waited` is to wait no longer for the table of events.
+fn lasts(error: &Error, waited: Duration) -> bool {
+    is_final(error) || waited >= PATIENCE && matches!(error, Error::Lake(_))
+}
+
 /// Whether the same message meets the same error for ever. Whatever is not surely so is tried again: waiting loses nothing.
 fn is_final(error: &Error) -> bool {
     use benteng_lake::Error as Lake;
@@ -185,6 +195,14 @@ fn is_final(error: &Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_busy_site_is_waited_for_without_end() {
+        let own = Error::Lake(benteng_lake::Error::Panicked);
+        assert!(!lasts(&own, PAUSE_MAX));
+        assert!(lasts(&own, PATIENCE));
+        assert!(!lasts(&Error::Busy, Duration::MAX));
+    }
 
     #[test]
     fn only_what_cannot_be_another_message_is_the_same() {

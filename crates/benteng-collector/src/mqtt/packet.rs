@@ -177,9 +177,11 @@ fn decode(first: u8, body: &[u8], most: usize) -> Option<Packet> {
             }
         }
         3 => {
-            let topic = std::str::from_utf8(left.text()?).ok()?.to_owned();
+            // Topic and properties are a publisher's. Were odd ones to end the connection, they would come again for ever.
+            let topic = String::from_utf8_lossy(left.text()?).into_owned();
             let number = if first & 6 == 0 { None } else { Some(left.short()?) };
-            left.properties()?;
+            let properties = left.number()?;
+            left.take(properties)?;
             let payload = Some(left.0).filter(|payload| payload.len() <= most).map(<[u8]>::to_vec);
             Packet::Message(Message {
                 topic,
@@ -252,7 +254,8 @@ impl<'a> Fields<'a> {
         let mut left = Fields(self.take(length)?);
         while let Some(name) = left.octet() {
             match name {
-                0x13 => said.keep_alive = Some(left.short()?),
+                // With 0 it never does.
+                0x13 => said.keep_alive = Some(left.short()?).filter(|seconds| *seconds > 0),
                 0x1f => said.reason = String::from_utf8_lossy(left.text()?).into_owned(),
                 0x0b => drop(left.number()?),
                 0x01 | 0x17 | 0x19 | 0x24 | 0x25 | 0x28 | 0x29 | 0x2a => drop(left.octet()?),
@@ -342,6 +345,25 @@ mod tests {
             let long = Message { topic: "film".into(), number: Some(7), ..Message::default() };
             assert_eq!(all(&said, 100).await, (vec![Packet::Message(long), Packet::Yes], true), "{length}");
         }
+    }
+
+    #[test]
+    fn odd_topics_and_properties_do_not_end_the_connection() {
+        for (body, topic) in [
+            (&b"\x00\x01\xe9\x00\x07\x00on"[..], "\u{fffd}"),
+            (b"\x00\x01a\x00\x07\x02\x7f\x00on", "a"),
+            (b"\x00\x01a\x00\x07\x02\x26\x00on", "a"),
+        ] {
+            let payload = Some(b"on".to_vec());
+            let expected = Message { topic: topic.into(), number: Some(7), payload, ..Message::default() };
+            assert_eq!(decode(0x32, body, 100), Some(Packet::Message(expected)), "{body:x?}");
+        }
+    }
+
+    #[test]
+    fn a_keep_alive_of_zero_is_none() {
+        let expected = Packet::Connected { resumed: false, keep_alive: None };
+        assert_eq!(decode(0x20, b"\x00\x00\x03\x13\x00\x00", 0), Some(expected));
     }
 
     proptest! {

@@ -62,12 +62,25 @@ fn severity(magnitude: Option<f64>) -> Severity {
 fn degrees(text: &str) -> Option<f64> {
     let text = text.trim().replace(',', ".");
     let letters = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic()).len();
-    let sign = match &text[letters..] {
-        "LS" | "S" | "BB" | "W" => -1.0,
-        "" | "LU" | "N" | "BT" | "E" => 1.0,
-        _ => return None,
-    };
-    Some(sign * text[..letters].trim().parse::<f64>().ok()?)
+    let degrees: f64 = text[..letters].trim().parse().ok()?;
+    match &text[letters..] {
+        // `-4.61 LS` says south twice.
+        "LS" | "S" | "BB" | "W" => Some(-degrees.abs()),
+        "" | "LU" | "N" | "BT" | "E" => Some(degrees),
+        _ => None,
+    }
+}
+
+/// Whether `Potensi` speaks of a tsunami anywhere without denying it: advice beside it may have a "not" too.
+fn warns(text: &str) -> bool {
+    let text = text.to_lowercase().replace("tdk.", "tdk").replace("tdk", "tidak");
+    text.split(['.', ',', ';', '!']).any(|clause| {
+        let around = || clause.split("tsunami");
+        around().zip(around().skip(1)).any(|(before, after)| match before.rsplit_once("berpotensi") {
+            Some((before, _)) => !before.trim_end().ends_with("tidak"),
+            None => !before.contains("tidak") && !after.trim_start_matches([' ', ':']).starts_with("tidak"),
+        })
+    })
 }
 
 /// The first number of a text: `5.0 SR` is 5.0.
@@ -93,10 +106,7 @@ pub(super) fn of_feed(item: &str, at: u64, out: &mut Decoded) -> Result<Event, S
         place: get(&["Wilayah", "Wilayah1", "area"]),
         latitude: must(&["Lintang", "lintang"])?,
         longitude: must(&["Bujur", "bujur"])?,
-        tsunami: get(&["Potensi"]).is_some_and(|text| {
-            let text = text.to_lowercase();
-            text.contains("tsunami") && !text.contains("tidak")
-        }),
+        tsunami: get(&["Potensi"]).as_deref().is_some_and(warns),
     };
     Ok(quake.event(item.trim().to_owned(), at, out))
 }

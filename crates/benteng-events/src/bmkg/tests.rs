@@ -59,9 +59,23 @@ fn severity_follows_magnitude_and_tsunami() {
         ("\"4.9\"", "\"7.0\"", Severity::Extreme),
         ("\"4.9\"", "\"?\"", Severity::Unknown),
         ("Tidak berpotensi", "Berpotensi", Severity::Extreme),
+        ("Tidak", "tdk", Severity::Minor),
+        ("Tidak", "Tdk.", Severity::Minor),
+        ("Tidak berpotensi tsunami", "Berpotensi tsunami, warga tidak ke pantai", Severity::Extreme),
+        ("Tidak berpotensi tsunami", "Potensi TSUNAMI warga tdk ke pantai", Severity::Extreme),
+        ("Tidak", "Tdk dirasakan namun", Severity::Extreme),
+        ("Tidak", "Tdk berpotensi tsunami di Jawa, di Buton", Severity::Extreme),
+        ("berpotensi", "berpotensi menimbulkan", Severity::Minor),
+        ("berpotensi", "ada ancaman", Severity::Minor),
+        ("Tidak berpotensi tsunami", "Potensi tsunami: tidak ada", Severity::Minor),
     ] {
         assert_eq!(one(&LATEST.replace(from, to)).severity, severity, "{to}");
     }
+}
+
+#[test]
+fn south_that_is_said_twice_is_not_north() {
+    assert_eq!(one(&LATEST.replace("4.61 LS", "-4.61 LS")).latitude, Some(-4.61));
 }
 
 #[test]

@@ -53,7 +53,7 @@ pub(super) async fn store(
     let refused = decoded.dropped();
     let lines = decoded.refused.into_iter().map(|refused| format!("line {}: {}", refused.at, refused.why));
     let schema = schema.split('/').next().filter(|name| !name.is_empty()).unwrap_or(SCHEMA);
-    let unfit = feeds.store_within(&Arc::new(caller.0), schema, key, decoded.tables, Some(&room)).await?;
+    let unfit = feeds.store(&Arc::new(caller.0), schema, key, decoded.tables, Some(&room)).await?;
     let rows = refused + unfit.iter().map(|unfit| unfit.rows).sum::<u64>();
     let tables = unfit.into_iter().map(|unfit| format!("{}: {}", unfit.table, unfit.why));
     let why: Vec<String> = lines.chain(tables).take(10).collect();

@@ -70,6 +70,8 @@ pub(super) fn object(octets: &[u8]) -> Option<String> {
 /// Appends a variable's value as JSON. Octets are text if they read as such, else `0x…`.
 pub(super) fn push_value(out: &mut String, tag: u8, octets: &[u8]) -> Option<()> {
     match (tag, octets) {
+        // A value that the device does not have is not 0, and no reason to lose its trap.
+        (_, []) if tag != OCTETS => out.push_str("null"),
         (INTEGER | 0x41..=0x43 | 0x46 | 0x47, _) => push_shown(out, whole(tag, octets)?),
         (OBJECT, _) => push_text(out, &object(octets)?),
         (ADDRESS, [a, b, c, d]) => push_text(out, &Ipv4Addr::new(*a, *b, *c, *d).to_string()),
@@ -112,6 +114,15 @@ mod tests {
         ] {
             let found = element(&mut { octets }).and_then(|(tag, content)| whole(tag, content));
             assert_eq!(found, expected, "{octets:x?}");
+        }
+    }
+
+    #[test]
+    fn a_value_without_octets_is_null() {
+        for (tag, expected) in [(INTEGER, "null"), (OBJECT, "null"), (TICKS, "null"), (OCTETS, "\"\"")] {
+            let mut out = String::new();
+            assert_eq!(push_value(&mut out, tag, b""), Some(()), "{tag}");
+            assert_eq!(out, expected, "{tag}");
         }
     }
 

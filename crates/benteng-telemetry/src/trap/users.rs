@@ -133,8 +133,9 @@ pub struct Trusted {
     /// Of versions 1 and 2c.
     communities: Vec<String>,
     users: Vec<User>,
-    /// By engine. Only who has a key gets in here.
-    clocks: HashMap<Vec<u8>, Clock>,
+    /// By user and engine: a user may sign for any engine, and would set the clocks of others' devices. Only who has a
+    /// key gets in here.
+    clocks: HashMap<(Vec<u8>, Vec<u8>), Clock>,
 }
 
 /// The head of a message of version 3.
@@ -188,13 +189,14 @@ impl Trusted {
             return Err(Distrust::Unsigned);
         }
         let now = Clock { boots: head.boots, time: head.time, heard: arrived };
-        let Some(newest) = self.clocks.get_mut(head.engine) else {
+        let device = (head.user.to_vec(), head.engine.to_vec());
+        let Some(newest) = self.clocks.get_mut(&device) else {
             if self.clocks.len() >= DEVICES_MAX {
                 let silent = self.clocks.iter().min_by_key(|(_, clock)| clock.heard);
-                let silent = silent.map(|(engine, _)| engine.clone()).unwrap_or_default();
+                let silent = silent.map(|(device, _)| device.clone()).unwrap_or_default();
                 self.clocks.remove(&silent);
             }
-            self.clocks.insert(head.engine.to_vec(), now);
+            self.clocks.insert(device, now);
             return Ok(());
         };
         let since = arrived.0.saturating_sub(newest.heard.0) / 1_000_000;
@@ -297,6 +299,21 @@ mod tests {
             Some(Distrust::Old),
             "it has started again since"
         );
+    }
+
+    #[test]
+    fn a_user_cannot_silence_the_device_of_another() {
+        let mut trusted = trusted(Signature::Sha256, b"rahasia-noc");
+        let eve = User::new("eve", Signature::Sha256, b"rahasia-eve").expect("a long password");
+        let (engine, message) = (octets("8000000001020304"), [0; 24]);
+        let key =
+            digest::digest(&digest::SHA256, &[eve.key.as_ref(), &engine[..], eve.key.as_ref()].concat());
+        let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key.as_ref()), &message);
+        let signature = &signature.as_ref()[..24];
+        trusted.users.push(eve);
+        let head = Head { engine: &engine, boots: BOOTS_MAX, time: 0, user: b"eve", signature, place: 0 };
+        assert_eq!(trusted.check(&message, &head, Micros(0)), Ok(()));
+        assert_eq!(refused(&mut trusted, &octets(SIGNED[1].1), Micros(0)), None);
     }
 
     #[test]
