@@ -8,7 +8,7 @@ use benteng_host::planted::{Bug, planted};
 use benteng_host::{Mono, timeout};
 use benteng_meta::apply::chunks_of;
 use benteng_meta::ids::*;
-use benteng_meta::{Answer, Command, Envelope, NewBody, Outcome, PutObject, Rejection, codec};
+use benteng_meta::{Answer, Command, Envelope, NewBody, Outcome, PutObject, Rejection, codec, query};
 use benteng_rpc::{FRAME_MAX, Lane, Request};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -80,6 +80,7 @@ pub(crate) async fn propose(
     }
     let id = CommandId::from_random(inner.command_ids.draw(&*inner.host.random));
     let chunks = named_chunks(&command);
+    let before = inner.machine.progress().borrow().seq;
     let outcome = drive(inner, id, command, gateway, started).await;
     match outcome {
         Tried::Done(outcome) => Ok(outcome?),
@@ -87,7 +88,7 @@ pub(crate) async fn propose(
         Tried::Unknown(why) if planted(Bug::TimeoutIsFailure) => Err(unavailable(inner, started, why)),
         Tried::Unknown(why) => {
             benteng_host::probe("proposal_settled");
-            settle(inner, id, chunks, started, why).await
+            settle(inner, id, chunks, (started, before), why).await
         }
     }
 }
@@ -168,12 +169,13 @@ pub(crate) fn check_fit(envelope: &[u8]) -> std::result::Result<(), String> {
     Err(format!("the change has {} bytes, and may have {COMMAND_BYTES}; make it in several", envelope.len()))
 }
 
-/// Finds out what became of a command, or makes sure that it never happens (C3).
+/// Finds out what became of a command, or makes sure that it never happens (C3). It was proposed at `started`, when this
+/// replica had applied `before`.
 async fn settle(
     inner: &Arc<Inner>,
     id: CommandId,
     chunks: Vec<(BlobId, PartNumber, Attempt, u32)>,
-    started: Mono,
+    (started, before): (Mono, StateSeq),
     why: String,
 ) -> Result<Answer> {
     let until = inner.host.clock.now() + SETTLE;
@@ -184,19 +186,38 @@ async fn settle(
         let begun = inner.host.clock.now();
         let try_until = until.since(begun);
         let attempt = drive(inner, own, command, None, begun);
-        match timeout(&*inner.host.clock, try_until, Box::pin(attempt)).await {
-            Ok(Tried::Done(Ok(Answer::Settled(outcome)))) => return Ok((*outcome)?),
-            Ok(Tried::Done(Ok(Answer::NeverApplied))) => return Err(unavailable(inner, started, why)),
-            Ok(Tried::Done(Err(Rejection::DeadlinePassed))) | Ok(Tried::Unknown(_) | Tried::NotDone(_)) => {}
+        let not_done = match timeout(&*inner.host.clock, try_until, Box::pin(attempt)).await {
+            Ok(Tried::Done(Ok(Answer::Settled(outcome)))) => match *outcome {
+                // What a late try is told, or an earlier settling has left, if no answer is known.
+                Err(late @ (Rejection::DeadlinePassed | Rejection::Refused)) => late.into(),
+                judged => return Ok(judged?),
+            },
+            Ok(Tried::Done(Ok(Answer::NeverApplied))) => unavailable(inner, started, why.clone()),
+            Ok(Tried::Done(Err(Rejection::DeadlinePassed)) | Tried::Unknown(_) | Tried::NotDone(_)) => {
+                // A node that stops, or an unreachable leader, answers at once.
+                benteng_host::sleep(&*inner.host.clock, RETRY).await;
+                continue;
+            }
             Ok(Tried::Done(other)) => {
                 return Err(Error::Unknown { why: format!("settling answered {other:?}") });
             }
             Err(_) => break,
+        };
+        if remembers_since(inner, before, until).await || planted(Bug::ForgottenIsNeverApplied) {
+            return Err(not_done);
         }
-        // A node that stops, or an unreachable leader, answers at once.
-        benteng_host::sleep(&*inner.host.clock, RETRY).await;
+        break;
     }
     Err(Error::Unknown { why })
+}
+
+/// Whether the site surely has every answer since `before`. It keeps them for five minutes, or 200,000 commands (C1); a
+/// gateway may stand still for longer, and the lack of an answer says nothing then (decision 0046).
+async fn remembers_since(inner: &Arc<Inner>, before: StateSeq, until: Mono) -> bool {
+    let left = until.since(inner.host.clock.now());
+    let current = timeout(&*inner.host.clock, left, Box::pin(crate::read::read(inner))).await;
+    let forgotten = || Some(query::clock(&inner.state.view().ok()?).ok()?.queues.answers);
+    matches!(current, Ok(Ok(()))) && forgotten().is_some_and(|forgotten| forgotten <= before)
 }
 
 /// Gathers waiting commands into batches and sends each batch on its way.

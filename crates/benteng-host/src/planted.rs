@@ -177,6 +177,8 @@ bugs! {
     TimeoutIsFailure = "C3",
     /// Settling does not make sure that a late original is refused.
     SettleForgets = "C3",
+    /// A command whose answer was forgotten is taken for one that was never applied.
+    ForgottenIsNeverApplied = "C3",
     /// The leader stamps commands by its own wall clock.
     StampByWallClock = "C4",
     /// Site time follows the fastest clock, not the median.

@@ -17,6 +17,7 @@ use benteng_rpc::{Lane, Request};
 use bytes::Bytes;
 use rand::Rng;
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::Scenario;
@@ -44,6 +45,11 @@ pub(super) const ALL: &[Scenario] = &[
         "c3_no_leader_takes_the_second_try",
         &[Bug::DoubtForgotten],
         no_leader_takes_the_second_try,
+    ),
+    Scenario::new(
+        "c3_a_gateway_sleeps_until_its_answer_is_forgotten",
+        &[Bug::ForgottenIsNeverApplied],
+        a_gateway_sleeps_until_its_answer_is_forgotten,
     ),
     Scenario::new("c4_a_leader_clock_at_2038", &[Bug::StampByWallClock], a_leader_clock_at_2038),
     Scenario::new("c4_a_start_beside_a_clock_at_2038", &[Bug::FastestClockWins], a_start_beside_2038),
@@ -288,6 +294,40 @@ fn a_lost_reply_is_no_failure(stage: &mut Stage) -> Played {
         }
     }
     stage.converges()
+}
+
+/// The same, and the gateway stands still for six minutes before it asks what became of its command.
+fn a_gateway_sleeps_until_its_answer_is_forgotten(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    let (group, command) = (stage.node(one)?.group().clone(), create_bucket(stage, "tidur"));
+    let (wake, woken) = oneshot::channel();
+    stage.sim.partition_oneway(name(leader), name(one));
+    let said = stage.begin(async move {
+        let mut proposal = group.propose(command, None);
+        if let Poll::Ready(said) = futures::poll!(&mut proposal) {
+            return Err(format!("the proposal was not held up: {said:?}"));
+        }
+        woken.await.map_err(|_| "nobody wakes the gateway")?;
+        Ok(proposal.await)
+    })?;
+    stage.ms(4000)?;
+    stage.sim.repair(name(leader), name(one));
+    for node in 1..=3 {
+        stage.machine(node)?.clock.leap(Duration::from_mins(6));
+    }
+    stage.ms(4000)?;
+    stage.converges()?;
+    // Answers are forgotten as others come.
+    stage.put_many(leader, 0..200, 10)?;
+    stage.converges()?;
+    if query::bucket(&*stage.view(one)?, "tidur").map_err(|e| e.to_string())?.is_none() {
+        broken!("the command of the gateway that sleeps was not applied");
+    }
+    wake.send(()).map_err(|()| "the gateway did not sleep")?;
+    match stage.finish(&said, 10)?? {
+        Err(benteng_consensus::Error::Unknown { .. }) => stage.converges(),
+        said => broken!("C3: a command that was applied, and forgotten since, was answered {said:?}"),
+    }
 }
 
 /// How far the site's time is from the clocks that are right, in seconds.
