@@ -4,6 +4,7 @@ mod auth; // bearer tokens, passwords, access keys
 mod doctor; // checks, each with what to do
 mod leaving; // whether a node may be replaced or removed now
 pub(crate) mod seed; // the administrator of a development site
+mod site_time; // whether it may be stepped
 mod status; // the object layer's view of the site, as the API shows it
 
 use async_trait::async_trait;
@@ -58,6 +59,15 @@ impl Admin for NodeAdmin {
         let wanted = names == ObjectNames::Shown && status.chunks_no_copy > 0;
         let lost = if wanted { self.lost_names().await } else { None };
         Ok(doctor::report(&status, own, lost.as_deref()))
+    }
+
+    async fn step_time(&self, today: &str) -> Result<SiteStatus, ApiError> {
+        // Site time as the leader has it.
+        drop(self.group.read().await?);
+        let clocks = self.group.wall();
+        site_time::check_step(self.group.site_time(), clocks, today)?;
+        self.group.step_time(clocks).await?;
+        self.status().await
     }
 
     async fn nodes(&self) -> Result<Vec<NodeStatus>, ApiError> {

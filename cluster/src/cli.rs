@@ -176,6 +176,12 @@ pub(crate) enum SiteVerb {
     Status,
     /// Check the site and say what to do; exits 1 if a person must act.
     Doctor,
+    /// Step site time forward to the nodes' clocks, for good. Requests that are under way may fail.
+    StepTime {
+        /// Today's date, by a calendar and not by these machines.
+        #[arg(value_name = "YYYY-MM-DD")]
+        today: String,
+    },
 }
 
 #[derive(Subcommand)]

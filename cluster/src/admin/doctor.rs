@@ -33,6 +33,7 @@ pub(super) fn report(status: &SiteStatus, own: Option<Finding>, lost: Option<&st
         damage(status),
         scrub(status),
         clocks(status),
+        site_time(status),
         certificates(status),
     ];
     findings.extend(status.nodes.iter().filter_map(disk).chain(own));
@@ -182,6 +183,27 @@ fn clocks(status: &SiteStatus) -> Finding {
     finding(if far { Level::Problem } else { Level::Warning }, "clocks", message, advice)
 }
 
+/// Whether site time is what the clocks agree on (C4).
+fn site_time(status: &SiteStatus) -> Finding {
+    const CHECK: &str = "site time";
+    let Some(off) = status.site_time_off_seconds.filter(|off| off.unsigned_abs() > CLOCK_SECONDS_MAX) else {
+        return finding(Level::Ok, CHECK, &status.site_time, "");
+    };
+    let (direction, advice) = if off < 0 {
+        let advice = "look at the clocks (`timedatectl`). If they are wrong, set them right; else step site time to \
+                      them: `benteng site step-time YYYY-MM-DD`, with today's date";
+        ("behind", advice)
+    } else {
+        (
+            "ahead of",
+            "look at the clocks (`timedatectl`). Site time never goes back: it loses an hour in twenty",
+        )
+    };
+    let message = format!("{} is {} {direction} the clocks", status.site_time, duration(off.unsigned_abs()));
+    let level = if off.unsigned_abs() > CLOCK_SECONDS_FAR { Level::Problem } else { Level::Warning };
+    finding(level, CHECK, message, advice)
+}
+
 fn certificates(status: &SiteStatus) -> Finding {
     let ending = status.nodes.iter().filter_map(|node| Some((node, node.certificates_end_seconds?)));
     let ending: Vec<_> = ending.filter(|(_, left)| *left < CERTIFICATE_SECONDS_LOW).collect();
@@ -300,6 +322,7 @@ mod tests {
             leader: Some(1),
             sequence: 1,
             site_time: String::new(),
+            site_time_off_seconds: Some(0),
             objects: 0,
             bytes: 0,
             chunks_short: 0,
@@ -365,6 +388,8 @@ mod tests {
         check(|s| s.nodes[1].certificates_end_seconds = Some(86_400), Some(("certificates", Level::Warning)));
         check(|s| s.nodes[1].certificates_end_seconds = Some(-1), Some(("certificates", Level::Problem)));
         check(|s| s.nodes[1].clock_off_seconds = None, None);
+        check(|s| s.site_time_off_seconds = Some(3600), Some(("site time", Level::Warning)));
+        check(|s| s.site_time_off_seconds = Some(-40 * 86_400), Some(("site time", Level::Problem)));
         check(
             |s| s.nodes[0].disk.as_mut().expect("set above").quarantined = 1,
             Some(("damage", Level::Warning)),

@@ -42,6 +42,9 @@ pub(super) fn site(me: NodeId, group: &Group, status: benteng_objects::SiteStatu
         leader: status.nodes.iter().find(|view| view.leader).map(|view| view.node.0),
         sequence: status.seq.0,
         site_time: rfc3339(status.now),
+        site_time_off_seconds: status
+            .confirmed
+            .then(|| group.site_time().0.saturating_sub(group.wall().0) / 1_000_000),
         objects: status.objects,
         bytes: status.bytes,
         chunks_short: status.chunks_short,

@@ -1,4 +1,4 @@
-//! `site status|doctor`.
+//! `site status|doctor|step-time`.
 
 use std::process::ExitCode;
 
@@ -22,6 +22,11 @@ pub(crate) async fn site(global: &Global, verb: SiteVerb) -> Result<ExitCode> {
             let report: DoctorReport = client.get(&["site", "doctor"], &[]).await?;
             result(global.output, &report, doctor_table)?;
             Ok(if report.well { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        }
+        SiteVerb::StepTime { today } => {
+            let status: SiteStatus = client.post(&["site", "time", &today], &()).await?;
+            result(global.output, &status, |status| format!("site time is {}\n", status.site_time))?;
+            Ok(ExitCode::SUCCESS)
         }
     }
 }

@@ -1,7 +1,7 @@
 //! What time it is, as far as a majority of the voters agrees (C4): the measure of this node's own
 //! wall clock. The leader finds it when it reads the clocks for site time and tells the others.
 //!
-//! Site time itself is no such measure: it never jumps, so it is the wrong one of the two when a site
+//! Site time itself is no such measure: it never goes back, so it is the wrong one of the two when a site
 //! that was founded with a wrong clock has its clocks set right.
 
 use std::sync::{Mutex, PoisonError};
@@ -39,9 +39,7 @@ impl Agreed {
     pub(crate) fn wall(&self, clock: &dyn Clock) -> Wall {
         let own = clock.wall();
         match self.now(clock) {
-            Some(agreed) if own.0.saturating_sub(agreed.0).unsigned_abs() > micros(AGREE).unsigned_abs() => {
-                agreed
-            }
+            Some(agreed) if !are_near(own, agreed) => agreed,
             _ => own,
         }
     }
@@ -52,9 +50,12 @@ impl Agreed {
 pub(crate) fn median(mut clocks: Vec<Wall>, members: usize) -> Option<Wall> {
     clocks.sort_unstable();
     let median = *clocks.get(clocks.len().checked_sub(1)? / 2)?;
-    let near =
-        |clock: &&Wall| clock.0.saturating_sub(median.0).unsigned_abs() <= micros(AGREE).unsigned_abs();
-    (clocks.iter().filter(near).count() * 2 > members).then_some(median)
+    (clocks.iter().filter(|clock| are_near(**clock, median)).count() * 2 > members).then_some(median)
+}
+
+/// Whether two clocks agree.
+pub(crate) fn are_near(one: Wall, other: Wall) -> bool {
+    one.0.abs_diff(other.0) <= micros(AGREE).unsigned_abs()
 }
 
 fn micros(d: Duration) -> i64 {

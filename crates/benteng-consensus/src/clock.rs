@@ -10,8 +10,11 @@ use benteng_meta::ids::SiteTime;
 
 /// A larger difference is told to the operator, microseconds.
 const OFF_MAX: u64 = 60_000_000;
-/// Clocks further off than this are not followed at all: no time zone explains it (decision 0039).
-const FOLLOWED_MAX: u64 = 24 * 3_600_000_000;
+/// Clocks that are further ahead are not followed while the site runs: no time zone explains it (decision 0039).
+const FOLLOWED_MAX: i64 = 24 * 3_600_000_000;
+/// Nor does a start step further, and so far site time is slewed back. Time that is behind is set right by one command;
+/// time that is years ahead would stay so, and end whatever is kept for a while (decision 0047).
+const STEP_MAX: i64 = 30 * FOLLOWED_MAX;
 /// No reply of the leader is that old when it is heard.
 const SAMPLE_AGE_MAX: i64 = 2_000_000;
 /// Slewing changes the rate by one part in so many.
@@ -71,11 +74,18 @@ impl SiteClock {
     /// The state has got to this stamp. After a start it lies behind the log, whose stamps may be far ahead of what
     /// the members' clocks say now: a leader that stamped by those would let every deadline pass.
     pub(crate) fn reached(&self, clock: &dyn Clock, stamp: SiteTime) {
+        if !planted(Bug::TimeBehindLog) {
+            self.step(clock, stamp);
+        }
+    }
+
+    /// It is `to` at least.
+    pub(crate) fn step(&self, clock: &dyn Clock, to: SiteTime) {
         let mut estimate = self.lock();
         let at = clock.now();
         let own = estimate.time.saturating_add(micros(at.since(estimate.at)));
-        if own < stamp.0 && !planted(Bug::TimeBehindLog) {
-            *estimate = Estimate { at, time: stamp.0, sampled: estimate.sampled };
+        if own < to.0 {
+            *estimate = Estimate { at, time: to.0, sampled: estimate.sampled };
         }
     }
 
@@ -92,10 +102,12 @@ impl SiteClock {
         let own = estimate.time.saturating_add(elapsed);
         let off = median.saturating_sub(own);
         let fresh = !estimate.sampled;
-        let time = if fresh && off > 0 {
+        // A new site has no stamp, and counts from 1970.
+        let is_believed = off <= STEP_MAX || own < STEP_MAX || planted(Bug::StartBelievesAnyClock);
+        let time = if fresh && off > 0 && is_believed {
             // The site was off: nobody measured how long. A majority's median is the best there is.
             median
-        } else if off.unsigned_abs() > FOLLOWED_MAX {
+        } else if !(-STEP_MAX..=FOLLOWED_MAX).contains(&off) {
             own
         } else {
             // Never more than a twentieth of the time that passed, so time neither jumps nor stops.
@@ -157,6 +169,25 @@ mod tests {
         let warned = site.slew(&hand, vec![Wall(2 * 24 * 3_600_000_000); 3]);
         assert_eq!(site.now(&hand), SiteTime(1_000_000));
         assert!(warned.is_some());
+    }
+
+    #[test]
+    fn c4_a_start_steps_by_thirty_days_at_most_and_as_many_are_slewed_back() {
+        const LAST: i64 = 1_767_225_600_000_000;
+        let check = |last: i64, clocks: i64, at_start: i64, in_twenty_seconds: i64| {
+            let hand = Hand(AtomicU64::new(0));
+            let site = SiteClock::new(&hand, SiteTime(last));
+            site.slew(&hand, vec![Wall(clocks); 3]);
+            assert_eq!(site.now(&hand), SiteTime(at_start), "from {last}, clocks at {clocks}");
+            after(&hand, 20_000_000);
+            site.slew(&hand, vec![Wall(clocks + 20_000_000); 3]);
+            assert_eq!(site.now(&hand).0 - at_start, in_twenty_seconds, "from {last}, clocks at {clocks}");
+        };
+        check(0, LAST, LAST, 20_000_000);
+        check(LAST, LAST + STEP_MAX, LAST + STEP_MAX, 20_000_000);
+        check(LAST, LAST + STEP_MAX + 1, LAST, 20_000_000);
+        check(LAST, LAST - STEP_MAX, LAST, 19_000_000);
+        check(LAST, LAST - STEP_MAX - 1, LAST, 20_000_000);
     }
 
     #[test]

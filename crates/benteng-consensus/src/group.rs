@@ -33,7 +33,7 @@ use crate::settings::raft_config;
 use crate::snapshot::Sessions;
 use crate::state::State;
 use crate::types::{Address, Types};
-use crate::{Error, Result, alone, mend, propose, read, restore, runtime, service, upkeep};
+use crate::{Error, Result, alone, mend, propose, read, restore, runtime, service, timekeeper, upkeep};
 
 /// A consistent state of the group's rows, unsealed: what `benteng_meta::query` asks.
 pub type View = Arc<dyn KvView>;
@@ -272,7 +272,7 @@ impl Group {
             host.tasks.spawn("raft upkeep", Box::pin(upkeep::run(weak.clone()))),
             host.tasks.spawn("raft resignation", Box::pin(crate::resign::run(weak.clone()))),
             host.tasks.spawn("state mender", Box::pin(mend::run(weak.clone(), options))),
-            host.tasks.spawn("site clock", Box::pin(upkeep::keep_time(weak))),
+            host.tasks.spawn("site clock", Box::pin(timekeeper::run(weak))),
         ];
         *inner.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks;
         Ok(Group { inner })
@@ -345,22 +345,6 @@ impl Group {
     /// Commands applied here (S9).
     pub fn applied(&self) -> StateSeq {
         self.inner.machine.progress().borrow().seq
-    }
-
-    /// Site time, as far as this node knows.
-    pub fn site_time(&self) -> SiteTime {
-        self.inner.clock.now(&*self.inner.host.clock)
-    }
-
-    /// Wall-clock time for judging others: this node's own, unless a majority's clocks say another hour (C4).
-    pub fn wall(&self) -> benteng_host::Wall {
-        self.inner.agreed.wall(&*self.inner.host.clock)
-    }
-
-    /// By how much this node's wall clock is off from what a majority's agree on, microseconds; `None`
-    /// while that is not known.
-    pub fn clock_off(&self) -> Option<i64> {
-        self.inner.agreed.off(&*self.inner.host.clock)
     }
 
     /// The leader that was heard of last; it may be dead: see [`Group::is_led`].

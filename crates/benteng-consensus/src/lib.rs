@@ -42,8 +42,9 @@ mod service; // what other nodes ask of this group
 mod settings; // how Raft is set
 mod snapshot; // snapshots that this node hands out
 mod state; // rows, prefixed and sealed
+mod timekeeper; // the leader reads the clocks; steps of site time
 mod types; // what openraft is instantiated with
-mod upkeep; // flush, snapshot and purge; the leader's clock
+mod upkeep; // flush, snapshot and purge
 mod wire; // our encoding of what is stored and sent
 
 pub use benteng_journal::Mark;

@@ -11,6 +11,7 @@ pub(crate) const PROPOSE: u16 = 8;
 pub(crate) const READ_INDEX: u16 = 9;
 pub(crate) const CLOCK: u16 = 10;
 pub(crate) const VOUCH: u16 = 11;
+pub(crate) const STEP_TIME: u16 = 12;
 
 /// Refusal codes of this crate.
 pub(crate) mod code {

@@ -18,7 +18,7 @@ use crate::methods::{self, code};
 use crate::network::ANSWER_DEADLINE;
 use crate::types::Types;
 use crate::wire::*;
-use crate::{install, propose, read};
+use crate::{install, propose, read, timekeeper};
 
 type Answered = Result<Bytes, Refusal>;
 
@@ -131,6 +131,11 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
                 inner.agreed.set(&*inner.host.clock, Wall(told.wall));
             }
             Ok(codec::encode(&WireClock { wall: inner.host.clock.wall().0 }))
+        }
+        methods::STEP_TIME => {
+            let confirmed: WireAgreed = body(request)?;
+            timekeeper::step(inner, Wall(confirmed.wall)).map_err(|why| stopped(&why))?;
+            Ok(Bytes::new())
         }
         other => Err(Refusal::new(code::UNKNOWN_METHOD, format!("method {other} is unknown here"))),
     }

@@ -1,22 +1,15 @@
-//! What goes on beside the commands: making the state durable so that the log can be purged
-//! (S4), and the leader's clock (C4).
+//! What goes on beside the commands: making the state durable so that the log can be purged (S4).
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Wall, sleep};
-use benteng_meta::codec;
-use benteng_rpc::{Lane, Request};
-use futures::stream::{FuturesUnordered, StreamExt};
+use benteng_host::sleep;
 use openraft::async_runtime::WatchReceiver;
 
-use crate::agreed;
 use crate::group::Inner;
 use crate::held::Held;
-use crate::methods;
-use crate::wire::{WireAgreed, WireClock};
 
 /// How often it is looked whether the log may be purged.
 const TURN: Duration = Duration::from_secs(1);
@@ -30,14 +23,8 @@ const FLUSH_TURNS: u32 = 10;
 const SEGMENTS_MAX: usize = 16;
 /// What such a purge leaves, for followers that are behind.
 const SEGMENTS_KEPT: usize = 8;
-/// The leader reads the members' clocks as often as it sends heartbeats.
-const CLOCK_TURN: Duration = Duration::from_millis(250);
-/// A clock that stays wrong is said again after this.
-const WARN_TURN: Duration = Duration::from_secs(60);
 /// How long closing a damaged segment may take: a full device makes it wait, and what is purged meanwhile makes room.
 const ROLL_DEADLINE: Duration = Duration::from_secs(5);
-/// A clock report that took longer is too old.
-const CLOCK_DEADLINE: Duration = Duration::from_millis(250);
 
 /// How far purges have come since the start, as log indexes.
 #[derive(Default)]
@@ -151,75 +138,4 @@ async fn damaged(group: &Inner) -> Result<u64, String> {
         }
     }
     group.log.mend().await.map(|last| last.unwrap_or(0)).map_err(|e| e.to_string())
-}
-
-/// The leader slews site time towards the median of a majority of clocks.
-pub(crate) async fn keep_time(inner: Weak<Inner>) {
-    let mut warned = None;
-    loop {
-        let Some(group) = inner.upgrade() else { return };
-        let turn = sleep(&*group.host.clock, CLOCK_TURN);
-        let mut off = None;
-        if group.leader() == Some(group.me) {
-            let members = members(&group);
-            let clocks = read_clocks(&group, &members).await;
-            if let Some(agreed) = agreed::median(clocks.clone(), members.len()) {
-                group.agreed.set(&*group.host.clock, agreed);
-            }
-            // Without a majority time runs on as it did.
-            if clocks.len() * 2 > members.len() {
-                group.note_contact();
-                off = group.clock.slew(&*group.host.clock, clocks);
-            }
-        }
-        metrics::gauge!("benteng_site_time_off_seconds").set(off.map_or(0.0, |off| off.as_secs_f64()));
-        if let Some(off) = group.agreed.off(&*group.host.clock) {
-            metrics::gauge!("benteng_clock_off_seconds").set(off as f64 / 1e6);
-        }
-        let now = group.host.clock.now();
-        if let Some(off) = off
-            && warned.is_none_or(|at| now.since(at) >= WARN_TURN)
-        {
-            warned = Some(now);
-            tracing::warn!(
-                off_seconds = off.as_secs(),
-                "site time differs from the members' clocks by more than a minute; set the clocks right"
-            );
-        }
-        drop(group);
-        turn.await;
-    }
-}
-
-fn members(group: &Inner) -> Vec<benteng_meta::ids::NodeId> {
-    let metrics = group.raft.metrics().borrow_watched().clone();
-    metrics.membership_config.membership().voter_ids().collect()
-}
-
-async fn read_clocks(group: &Inner, members: &[benteng_meta::ids::NodeId]) -> Vec<Wall> {
-    // Who is asked for its clock hears by the way what the clocks of a majority said last.
-    let agreed = group.agreed.now(&*group.host.clock);
-    let told = agreed.map(|agreed| codec::encode(&WireAgreed { wall: agreed.0 }));
-    let mut asked = FuturesUnordered::new();
-    for member in members {
-        let request = Request {
-            method: methods::CLOCK,
-            group: group.group,
-            epoch: group.epoch,
-            parts: told.iter().cloned().collect(),
-        };
-        asked.push(async move {
-            if *member == group.me {
-                return Some(group.host.clock.wall());
-            }
-            let reply = group.rpc.call(*member, Lane::Unary, request, CLOCK_DEADLINE).await.ok()?;
-            let report: WireClock = codec::decode(reply.parts.first()?).ok()?;
-            Some(Wall(report.wall))
-        });
-    }
-    let mut clocks = Vec::new();
-    while let Some(clock) = asked.next().await {
-        clocks.extend(clock);
-    }
-    clocks
 }

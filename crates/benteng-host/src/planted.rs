@@ -185,6 +185,8 @@ bugs! {
     FastestClockWins = "C4",
     /// Site time does not follow the log that is applied after a start.
     TimeBehindLog = "C4",
+    /// A start steps site time to whatever the clocks say.
+    StartBelievesAnyClock = "C4",
     /// What a client wrote is asserted in apply.
     ApplyAsserts = "C5",
     /// A precondition is forgotten.

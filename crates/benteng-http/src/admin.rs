@@ -23,6 +23,8 @@ pub trait Admin: Send + Sync {
     async fn status(&self) -> Result<SiteStatus, ApiError>;
     /// Checks the site and says what to do about each finding.
     async fn doctor(&self, names: ObjectNames) -> Result<DoctorReport, ApiError>;
+    /// Steps site time forward to the clocks, if they say that it is `today` (`2027-01-31`) somewhere (C4).
+    async fn step_time(&self, today: &str) -> Result<SiteStatus, ApiError>;
     /// Nodes of the site, removed ones too.
     async fn nodes(&self) -> Result<Vec<NodeStatus>, ApiError>;
     /// Drains a node, or calls it back; answers how it is then.

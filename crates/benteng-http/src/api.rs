@@ -42,6 +42,9 @@ pub struct SiteStatus {
     pub sequence: u64,
     /// Site time, RFC 3339.
     pub site_time: String,
+    /// By how many seconds that is ahead of the clocks; negative: behind. Absent without a quorum.
+    #[serde(default)]
+    pub site_time_off_seconds: Option<i64>,
     /// Objects of all buckets.
     pub objects: u64,
     /// Their bytes.

@@ -2,7 +2,8 @@
 //! Each is named for its rule and says which planted bugs it must catch.
 
 mod behind; // S4, S5, I7: a member that is far behind
-mod commands; // C: what comes twice, late, past its deadline; clocks
+mod clocks; // C4: site time among clocks that are wrong
+mod commands; // C: what comes twice, late, past its deadline
 mod device; // I4: what rots beneath the page cache, and sectors that cannot be read
 mod honest; // I: copies, conditions, damage; K: nonces
 mod journal; // J: torn tails, damage, failed syncs, recycling
@@ -70,6 +71,7 @@ pub fn all() -> Vec<Scenario> {
         lasting::ALL,
         limping::ALL,
         commands::ALL,
+        clocks::ALL,
         objects::ALL,
         honest::ALL,
         members::ALL,

@@ -1,4 +1,4 @@
-//! Status, doctor, nodes and their draining, scrub, join tokens, join.
+//! Status, doctor, site time, nodes and their draining, scrub, join tokens, join.
 
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ pub(super) fn routes(admin: Arc<dyn Admin>) -> Router {
     Router::new()
         .route("/site/status", get(status))
         .route("/site/doctor", get(doctor))
+        .route("/site/time/{today}", post(step_time))
         .route("/nodes", get(nodes))
         .route("/nodes/{node}", delete(remove))
         .route("/nodes/{node}/drain", post(drain))
@@ -43,6 +44,17 @@ async fn doctor(State(admin): Node, caller: Caller) -> Result<Json<DoctorReport>
     let manages = caller.may(Action::ManageNodes, Resource::Site).is_ok();
     let names = if manages { ObjectNames::Shown } else { ObjectNames::Hidden };
     Ok(Json(admin.doctor(names).await?))
+}
+
+async fn step_time(
+    State(admin): Node,
+    caller: Caller,
+    Path(today): Path<String>,
+) -> Result<Json<SiteStatus>, ApiError> {
+    caller.may(Action::ManageNodes, Resource::Site)?;
+    let status = admin.step_time(&today).await?;
+    tracing::warn!(principal = caller.0.name, site_time = status.site_time, "site time stepped");
+    Ok(Json(status))
 }
 
 async fn nodes(State(admin): Node, caller: Caller) -> Result<Json<Vec<NodeStatus>>, ApiError> {

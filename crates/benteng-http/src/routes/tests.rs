@@ -22,6 +22,9 @@ impl Admin for FakeNode {
     async fn doctor(&self, _: ObjectNames) -> Result<DoctorReport, ApiError> {
         Ok(DoctorReport { well: true, findings: Vec::new() })
     }
+    async fn step_time(&self, _: &str) -> Result<SiteStatus, ApiError> {
+        self.status().await
+    }
     async fn nodes(&self) -> Result<Vec<NodeStatus>, ApiError> {
         panic!("a defect")
     }
@@ -117,6 +120,8 @@ async fn requests_are_answered_by_the_rules() {
     check("GET", "/admin/v1/site/doctor", None, "", (401, "unauthenticated")).await;
     check("GET", "/admin/v1/site/doctor", Some("wrong"), "", (401, "unauthenticated")).await;
     check("GET", "/admin/v1/site/status", Some("admin"), "", (503, "unavailable")).await;
+    check("POST", "/admin/v1/site/time/2027-01-31", Some("admin"), "", (503, "unavailable")).await;
+    check("POST", "/admin/v1/site/time/2027-01-31", Some("operator"), "", (403, "denied")).await;
     check("GET", "/admin/v1/nothing", Some("admin"), "", (404, "not_found")).await;
     check("DELETE", "/admin/v1/site/doctor", Some("admin"), "", (405, "method_not_allowed")).await;
     check("POST", "/admin/v1/tokens", Some("admin>gone"), "{}", (401, "unauthenticated")).await;

@@ -1,5 +1,4 @@
-//! Rules C: commands that come twice, late, past their deadline, or from a client that writes what it likes;
-//! and site time among clocks that are wrong.
+//! Rules C: commands that come twice, late, past their deadline, or from a client that writes what it likes.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -51,10 +50,6 @@ pub(super) const ALL: &[Scenario] = &[
         &[Bug::ForgottenIsNeverApplied],
         a_gateway_sleeps_until_its_answer_is_forgotten,
     ),
-    Scenario::new("c4_a_leader_clock_at_2038", &[Bug::StampByWallClock], a_leader_clock_at_2038),
-    Scenario::new("c4_a_start_beside_a_clock_at_2038", &[Bug::FastestClockWins], a_start_beside_2038),
-    Scenario::new("c4_after_a_quiet_hour", &[], after_a_quiet_hour),
-    Scenario::new("c4_two_power_cuts_and_an_hour", &[Bug::TimeBehindLog], two_power_cuts_and_an_hour),
     Scenario::new("c5_a_key_that_no_client_may_write", &[Bug::ApplyAsserts], a_key_that_no_client_may_write),
     Scenario::new("c5_a_command_that_fits_no_frame", &[Bug::EntryFitsNoFrame], a_command_that_fits_no_frame),
     Scenario::new("i2_a_late_deletion_spares_a_namesake", &[Bug::NamesakeDeleted], a_late_deletion),
@@ -86,8 +81,6 @@ enum OneAnswer {
 }
 
 const PROPOSE: u16 = 8;
-/// Twelve years: from 2026 to 2038.
-const TWELVE_YEARS: i64 = 12 * 365 * 24 * 3600 * 1_000_000;
 
 /// Sends an envelope to the leader as a follower forwards it, and returns what became of it.
 pub(super) fn forward(stage: &mut Stage, envelope: &Envelope) -> Result<Outcome, String> {
@@ -328,98 +321,6 @@ fn a_gateway_sleeps_until_its_answer_is_forgotten(stage: &mut Stage) -> Played {
         Err(benteng_consensus::Error::Unknown { .. }) => stage.converges(),
         said => broken!("C3: a command that was applied, and forgotten since, was answered {said:?}"),
     }
-}
-
-/// How far the site's time is from the clocks that are right, in seconds.
-fn time_is_off(stage: &mut Stage) -> Result<i64, String> {
-    let leader = stage.leader()?;
-    let now = query::clock(&*stage.view(leader)?).map_err(|e| e.to_string())?.now;
-    // 2026-01-01, as simulated clocks begin.
-    let right = 1_767_225_600_000_000 + i64::try_from(stage.sim.elapsed().as_micros()).unwrap_or(i64::MAX);
-    Ok((now.0 - right) / 1_000_000)
-}
-
-fn a_leader_clock_at_2038(stage: &mut Stage) -> Played {
-    let (leader, one, other) = stage.followers()?;
-    stage.machine(leader)?.clock.jump_wall(TWELVE_YEARS);
-    for n in 0..3 {
-        stage.put(one, "kunci", 100 + n, 500)?;
-        stage.put(other, "kunci", 110 + n, 500)?;
-        stage.ms(1000)?;
-    }
-    let off = time_is_off(stage)?;
-    if off.abs() > 60 {
-        broken!("C4: one clock of three moved site time by {off} s");
-    }
-    stage.converges()
-}
-
-/// Nobody remembers the time: the median of the clocks is the best there is, not the greatest of them.
-fn a_start_beside_2038(stage: &mut Stage) -> Played {
-    stage.machine(2)?.clock.jump_wall(TWELVE_YEARS);
-    for node in 1..=3 {
-        stage.cut_power(node);
-    }
-    // Two are a majority: the wrong clock is asked.
-    stage.boot(1)?;
-    stage.boot(2)?;
-    stage.until("two serve again", 60, |stage| stage.site.running().len() == 2)?;
-    stage.put(1, "kunci", 99, 500)?;
-    stage.boot(3)?;
-    stage.until("all nodes serve again", 60, |stage| stage.site.running().len() == 3)?;
-    for n in 0..3 {
-        stage.put(1 + n, "kunci", 100 + n, 500)?;
-    }
-    let off = time_is_off(stage)?;
-    if off.abs() > 60 {
-        broken!("C4: one clock of three moved site time by {off} s");
-    }
-    stage.converges()
-}
-
-/// The site was off for an hour: deadlines reckoned from the last stamp would all be past.
-fn after_a_quiet_hour(stage: &mut Stage) -> Played {
-    stage.put(1, "kunci", 100, 500)?;
-    for node in 1..=3 {
-        stage.cut_power(node);
-        stage.machine(node)?.clock.leap(Duration::from_secs(3600));
-    }
-    for node in 1..=3 {
-        stage.boot(node)?;
-    }
-    stage.until("all nodes serve again", 60, |stage| stage.site.running().len() == 3)?;
-    for n in 0..3 {
-        stage.put(1 + n, "kunci", 101 + n, 500)?;
-    }
-    stage.converges()
-}
-
-/// Machines whose clocks kept local time start an hour ahead, are set right, and lose their power once more before
-/// the state was flushed: only the log knows how far site time had got.
-fn two_power_cuts_and_an_hour(stage: &mut Stage) -> Played {
-    const HOUR: i64 = 3_600_000_000;
-    // What is written while a flush is under way waits for the next one, and the power fails before.
-    let (write, flush) = (Duration::from_micros(50), Duration::from_secs(10));
-    for jump in [HOUR, -HOUR] {
-        for node in 1..=3 {
-            stage.cut_power(node);
-            let machine = stage.machine(node)?;
-            machine.clock.jump_wall(jump);
-            machine.kv.set_latency(write..=write, flush..=flush);
-        }
-        for node in 1..=3 {
-            stage.boot(node)?;
-        }
-        stage.until("all nodes serve again", 180, |stage| stage.site.running().len() == 3)?;
-        for n in 0..3 {
-            stage.put(1 + n, "kunci", 100 + n, 500)?;
-        }
-    }
-    let off = time_is_off(stage)?;
-    if !(3500..=3660).contains(&off) {
-        broken!("C4: site time was an hour ahead, and is {off} s ahead after a power cut");
-    }
-    stage.converges()
 }
 
 /// The catalogue's door takes 8 MiB. What is a little smaller than the log's bound travels, and `apply` refuses it.
