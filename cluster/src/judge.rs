@@ -1,5 +1,5 @@
-//! The clock by which this node judges what others show it: signatures of requests and
-//! certificates (C4). Its own wall clock, unless a majority's clocks say another hour.
+//! The clock by which this node judges what others show it, signatures of requests and
+//! certificates, and stamps rows (C4). Its own wall clock, unless a majority's clocks say another hour.
 
 use std::sync::{Arc, OnceLock};
 

@@ -80,7 +80,7 @@ impl Node {
         let root = Arc::new(root);
         let ca = Arc::new(formation.open_ca(&root)?);
         let me = formation.node();
-        // What others show is judged by the site's clocks, should this machine's be off (C4).
+        // What others show is judged, and rows are stamped, by the site's clocks, should this machine's be off (C4).
         let clock = JudgesClock::new(host.clock.clone());
         let judges = Host { clock: Arc::new(clock.clone()), ..host.clone() };
         let secure = secure(&formation, &ca, &judges)?;
@@ -111,7 +111,7 @@ impl Node {
             ..S3Options::default()
         };
         let lake = lake_options(config);
-        let lake = Lake::open(&host, core.objects(), core.group().clone(), lake)
+        let lake = Lake::open(&judges, core.objects(), core.group().clone(), lake)
             .context("the lake does not open")?;
         let files = Arc::new(FilesOf(lake.clone()));
         let s3 = S3Door::start(judges, core.objects(), files, identity.clone(), s3).await?;

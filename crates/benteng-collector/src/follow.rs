@@ -7,7 +7,7 @@ use std::time::Duration;
 use benteng_consensus::Group;
 use benteng_events::{BODY_MAX, Link};
 use benteng_ingest::events::Told;
-use benteng_ingest::{Feeds, Room, known_by, now};
+use benteng_ingest::{Feeds, Room, known_by};
 use reqwest::header::{ETAG, HeaderMap, HeaderValue, IF_MODIFIED_SINCE, IF_NONE_MATCH, LAST_MODIFIED};
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, StatusCode, Url};
@@ -215,7 +215,7 @@ impl Follower {
 
     /// Stores the events of a document; returns what it only points to.
     async fn store(&self, document: Document) -> Result<Vec<Link>, Fault> {
-        let (form, name, arrived) = (self.feed.form.clone(), self.name.clone(), now());
+        let (form, name, arrived) = (self.feed.form.clone(), self.name.clone(), self.feeds.now());
         let read = tokio::task::spawn_blocking(move || {
             let Document { key, body, room } = document;
             let decoded = form.decode(&name, &body, arrived);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use benteng_ingest::{Error, Feeds, Owners};
 use benteng_lake::{Viewer, find_cause};
-use benteng_telemetry::{Decoded, Rows};
+use benteng_telemetry::{Decoded, Micros, Rows};
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -44,6 +44,7 @@ impl Parcel {
 pub(crate) struct Outbox {
     door: &'static str,
     waiting: mpsc::Sender<Parcel>,
+    feeds: Feeds,
 }
 
 impl Outbox {
@@ -54,7 +55,12 @@ impl Outbox {
         socket: Option<Arc<UdpSocket>>,
     ) -> (Outbox, impl Future<Output = ()> + Send) {
         let (waiting, parcels) = mpsc::channel(WAITING);
-        (Outbox { door, waiting }, deliver(door, feeds, parcels, socket))
+        (Outbox { door, waiting, feeds: feeds.clone() }, deliver(door, feeds, parcels, socket))
+    }
+
+    /// The time of what arrives now.
+    pub(crate) fn now(&self) -> Micros {
+        self.feeds.now()
     }
 
     /// Gives a batch away if there is room; else it is lost, and counted.

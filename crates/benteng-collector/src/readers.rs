@@ -203,8 +203,6 @@ pub(crate) async fn save(file: &Path, bytes: &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use benteng_ingest::now;
-
     use super::*;
 
     /// Pain 17.
@@ -218,12 +216,12 @@ mod tests {
         let template = [0, 0, 0, 24, 1, 0, 0, 4, 0, 8, 0, 4, 0, 12, 0, 4, 0, 1, 0, 4, 0, 2, 0, 4];
         let flow = [1, 0, 0, 20, 10, 0, 0, 1, 10, 0, 0, 2, 0, 0, 3, 0, 0, 0, 0, 2];
         let mut flows = Flows::open(file.clone()).await;
-        flows.read(from, &datagram(&template), now());
+        flows.read(from, &datagram(&template), Micros(0));
         flows.looked -= SAVED;
         let (to, state) = flows.state().expect("something new to keep");
         save(&to, &state).await;
         let mut flows = Flows::open(file.clone()).await;
-        flows.read(from, &datagram(&flow), now());
+        flows.read(from, &datagram(&flow), Micros(0));
         assert_eq!(flows.len(), 1);
         tokio::fs::remove_file(file).await.expect("a file");
     }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use benteng_host::real::keep_alive;
-use benteng_ingest::now;
 use benteng_telemetry::syslog::Framer;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -81,7 +80,7 @@ async fn read(mut stream: impl AsyncRead + Unpin, from: SocketAddr, to: &Streams
             None => Ok(stream.read(&mut buffer).await),
             Some(due) => timeout_at(due, stream.read(&mut buffer)).await,
         };
-        let (ended, arrived) = (matches!(got, Ok(Ok(0) | Err(_))), now());
+        let (ended, arrived) = (matches!(got, Ok(Ok(0) | Err(_))), to.outbox.now());
         if let Ok(Ok(length)) = got {
             octets += length;
             framer.push(&buffer[..length]);

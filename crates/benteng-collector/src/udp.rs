@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_ingest::now;
+use benteng_telemetry::Micros;
 use tokio::net::UdpSocket;
 use tokio::task::{JoinSet, yield_now};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -51,7 +51,7 @@ pub(crate) async fn listen<R: Reader>(
         };
         tokio::select! {
             got = socket.recv_from(&mut buffer) => {
-                take_in(&socket, got, &mut buffer, &mut reader, &allowed).await;
+                take_in(&socket, got, &mut buffer, &mut reader, &allowed, outbox.now()).await;
                 due = due.or_else(|| (reader.len() > 0).then(|| Instant::now() + LINGER));
             }
             () = linger => {}
@@ -77,8 +77,8 @@ async fn take_in<R: Reader>(
     buffer: &mut [u8],
     reader: &mut R,
     allowed: &Allowed,
+    arrived: Micros,
 ) {
-    let arrived = now();
     for left in (0..TURN).rev() {
         match got {
             Ok((length, from)) if allowed.admits(from.ip()) => reader.read(from, &buffer[..length], arrived),
@@ -115,8 +115,8 @@ mod tests {
         let from = socket.local_addr().expect("an address");
         let allowed = Allowed(["127.0.0.0/8".parse().expect("a network")].into());
         let (mut logs, mut buffer) = (Logs::new(0), *b"a");
-        (0..ROWS).for_each(|_| logs.read(from, b"a", now()));
-        let turn = pin!(take_in(&socket, Ok((1, from)), &mut buffer, &mut logs, &allowed));
+        (0..ROWS).for_each(|_| logs.read(from, b"a", Micros(0)));
+        let turn = pin!(take_in(&socket, Ok((1, from)), &mut buffer, &mut logs, &allowed, Micros(0)));
         assert!(turn.poll(&mut Context::from_waker(Waker::noop())).is_pending());
     }
 
@@ -134,7 +134,7 @@ mod tests {
             let got = timeout(Duration::from_secs(20), socket.recv_from(&mut buffer))
                 .await
                 .expect("no datagram is lost");
-            take_in(&socket, got, &mut buffer, &mut logs, &allowed).await;
+            take_in(&socket, got, &mut buffer, &mut logs, &allowed, Micros(0)).await;
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef, TimeUnit};
 use benteng_identity::{Action as Right, Principal, Resource, authorize};
 use benteng_ingest::events::SCHEMA;
-use benteng_ingest::{Feeds, Unfit, known_by, now};
+use benteng_ingest::{Feeds, Unfit, known_by};
 use benteng_lake::literal;
 use benteng_meta::RequestKey;
 use benteng_telemetry::Rows;
@@ -48,7 +48,7 @@ impl Incidents {
             return Ok(done);
         }
         for tried in 0..TRIES {
-            let opened = new.clone().open(number(&change, tried), &by(who, &change))?;
+            let opened = new.clone().open(number(&change, tried), &self.by(who, &change))?;
             // `add` knows the numbers of the last hour alone (H5).
             if self.find(&opened.id).await?.first().is_some_and(|first| first.change != change) {
                 continue;
@@ -86,7 +86,7 @@ impl Incidents {
                 let Incident { who, action, .. } = newest.clone();
                 return Err(Error::Changed { id: id.to_owned(), who, action });
             }
-            let next = newest.after(change, &by(who, &known_by))?;
+            let next = newest.after(change, &self.by(who, &known_by))?;
             if let Some(done) = self.add(who, &next).await? {
                 return Ok(done);
             }
@@ -143,10 +143,11 @@ impl Incidents {
         }
         self.done(&incident.change).await
     }
-}
 
-fn by<'a>(who: &'a Principal, change: &'a str) -> By<'a> {
-    By { who: &who.name, time: DateTime::<Utc>::from_timestamp_micros(now().0).unwrap_or_default(), change }
+    fn by<'a>(&self, who: &'a Principal, change: &'a str) -> By<'a> {
+        let time = DateTime::<Utc>::from_timestamp_micros(self.0.now().0).unwrap_or_default();
+        By { who: &who.name, time, change }
+    }
 }
 
 fn change_id(request: Option<RequestKey>) -> String {

@@ -12,7 +12,7 @@ use arrow::array::{AsArray, RecordBatch};
 use arrow::datatypes::TimestampMicrosecondType;
 use benteng_identity::{Action, Principal, Resource, authorize};
 use benteng_ingest::events::{self, SCHEMA};
-use benteng_ingest::{Feeds, now, sql};
+use benteng_ingest::{Feeds, sql};
 use futures::Stream;
 use futures::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -102,7 +102,10 @@ impl Live {
         let heads = self.heads.subscribe();
         let place = match from {
             Some(place) => place,
-            None => Place { spots: self.last().await?.map(|batch| Spot { batch, row: None }), time: now().0 },
+            None => Place {
+                spots: self.last().await?.map(|batch| Spot { batch, row: None }),
+                time: self.feeds.now().0,
+            },
         };
         let mut listener = Listener {
             live: self.clone(),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use arrow::datatypes::{DataType, Field, Schema, TimeUnit};
 use benteng_events::Mapping;
 use benteng_identity::Principal;
+use benteng_ingest::Feeds;
 use benteng_ingest::events::SCHEMA;
-use benteng_ingest::{Feeds, now};
 use benteng_lake::literal;
 use benteng_telemetry::Rows;
 use chrono::{DateTime, Utc};
@@ -59,7 +59,7 @@ impl Webhooks {
             ));
         }
         read(rules)?;
-        let time = DateTime::from_timestamp_micros(now().0).unwrap_or_default();
+        let time = DateTime::from_timestamp_micros(self.feeds.now().0).unwrap_or_default();
         let row = Row { name: name.to_owned(), time, who: who.name.clone(), rules: rules.to_owned() };
         let text = |name: &str| Field::new(name, DataType::Utf8, true);
         let time = Field::new("time", DataType::Timestamp(TimeUnit::Microsecond, Some("UTC".into())), true);

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use arrow::array::RecordBatch;
 use arrow::datatypes::Schema;
@@ -82,6 +82,12 @@ impl Feeds {
         let (memory, tags) = (Memory::new(memory), Tags::new(tag_values));
         let nulls = Semaphore::new(fit::NULLS_MAX >> 20);
         Feeds(Arc::new(Inner { lake, tasks: Mutex::default(), memory, nulls, tags }))
+    }
+
+    /// Now, as tables hold times. Not the machine's own clock if that is outvoted (C4): rows that it stamped years back
+    /// would be past their retention as they arrive.
+    pub fn now(&self) -> Micros {
+        Micros(self.0.lake.now().0)
     }
 
     /// Room for a request of so many plain bytes. Take it before a large body is read.
@@ -360,12 +366,6 @@ pub fn known_by(pieces: &[&[u8]]) -> RequestKey {
     let mut key = RequestKey::default();
     key.iter_mut().zip(all.finish().as_ref()).for_each(|(to, from)| *to = *from);
     key
-}
-
-/// Now, as tables hold times.
-pub fn now() -> Micros {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Micros(i64::try_from(since.as_micros()).unwrap_or(i64::MAX))
 }
 
 /// Keeps the first requests, which are written together, and returns the bytes of their NULLs. Who would need too many

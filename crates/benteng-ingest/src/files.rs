@@ -91,7 +91,7 @@ pub struct Turn(#[expect(dead_code, reason = "held, not read")] OwnedSemaphorePe
 /// Takes files of agencies into the lake. Cheap to clone.
 #[derive(Clone)]
 pub struct Files {
-    lake: Lake,
+    pub(crate) lake: Lake,
     pub(crate) objects: Objects,
     turns: Arc<Semaphore>,
 }

@@ -19,7 +19,7 @@ use ring::digest::{SHA256, digest};
 use tokio::time::sleep;
 
 use crate::files::{ARCHIVE, identifier};
-use crate::{Error, Files, Handed, Receipt, Result, Status, now};
+use crate::{Error, Files, Handed, Receipt, Result, Status};
 
 /// Where files are dropped.
 const INBOX: &str = "satu-data-inbox";
@@ -56,7 +56,7 @@ impl Files {
     /// Takes what is dropped, again and again, while this node leads.
     pub fn keep_inbox<'a>(&'a self, group: &'a Group) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let started = now();
+            let started = Micros(self.lake.now().0);
             let mut failed = HashMap::new();
             loop {
                 sleep(LOOK).await;
@@ -124,7 +124,7 @@ impl Files {
         self.note(&archive, &own).await?;
         let taken = self.take(bucket, dropped, &Match::Tags(vec![etag]), others.len()).await;
         if matches!(&taken, Err(Error::Reader(e)) if e.kind() == ErrorKind::Interrupted) {
-            self.note(&archive, &format!("{own}-reader-{}", now().0)).await?;
+            self.note(&archive, &format!("{own}-reader-{}", self.lake.now().0)).await?;
         }
         let mut gone = if taken.is_ok() { others } else { Vec::new() };
         gone.push(own);

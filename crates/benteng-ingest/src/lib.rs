@@ -24,7 +24,7 @@ mod tables; // tidy tables into the lake
 mod tags; // tags that carry values
 
 pub use error::{Error, Result};
-pub use feeds::{Feeds, Unfit, known_by, now};
+pub use feeds::{Feeds, Unfit, known_by};
 pub use files::{Files, Handed, Receipt, Status, Stored, Turn};
 pub use owners::Owners;
 pub use room::{Decoding, Room, Transit};

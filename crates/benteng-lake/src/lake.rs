@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use benteng_consensus::Group;
-use benteng_host::{Clock, Host};
+use benteng_host::{Clock, Host, Wall};
 use benteng_identity::{Action, Principal, Resource, authorize};
 use benteng_objects::Objects;
 use datafusion::catalog::{CatalogProvider, MemorySchemaProvider, SchemaProvider};
@@ -89,7 +89,7 @@ pub(crate) struct Shared {
 }
 
 impl Lake {
-    /// Opens the lake over the object layer and the site's state.
+    /// Opens the lake over the object layer and the site's state. `host`: its wall clock is [`Lake::now`].
     ///
     /// Errors: the spill directory cannot be prepared, threads cannot be started.
     pub fn open(host: &Host, objects: Objects, group: Group, options: LakeOptions) -> Result<Lake> {
@@ -209,6 +209,11 @@ impl Lake {
     /// The tables of the site; `None` over a source that is not one.
     pub fn tables(&self) -> Option<&Tables> {
         self.0.tables.as_ref()
+    }
+
+    /// What time it is for SQL's `now()` and for rows that bring none.
+    pub fn now(&self) -> Wall {
+        self.0.clock.wall()
     }
 
     /// The threads for queries; parsing and planning belong there too.

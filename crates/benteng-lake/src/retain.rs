@@ -2,7 +2,7 @@
 //! least so much; whole days go, so that whole files do.
 
 use arrow::compute::kernels::cast_utils::parse_interval_month_day_nano;
-use chrono::{Months, TimeDelta, Utc};
+use chrono::{DateTime, Months, NaiveTime, TimeDelta};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use iceberg::spec::{PrimitiveType, Schema, Type};
@@ -55,26 +55,29 @@ pub(crate) fn check(schema: &Schema, kept: &str) -> Result<()> {
     Ok(())
 }
 
-/// The oldest moment that a table keeps rows of, in SQL; `None`: it keeps all. Errors: `BadArgument`.
-pub(crate) fn oldest(table: &Table) -> Result<Option<String>> {
-    let Some(kept) = table.metadata.properties().get(PROPERTY) else { return Ok(None) };
+/// The oldest moment that a table keeps rows of, in microseconds since 1970; `i64::MIN`: it keeps all. Never by this
+/// node's own clock: one that jumps ahead would empty the table (C4, I8). Errors: `BadArgument`.
+pub(crate) fn kept_from(table: &Table) -> Result<i64> {
+    let Some(kept) = table.metadata.properties().get(PROPERTY) else { return Ok(i64::MIN) };
     // Another engine may have written it.
     check(table.metadata.current_schema(), kept)?;
-    Ok(Some(format!("date_trunc('day', now() - INTERVAL '{kept}')")))
+    Ok(midnight_before(table.catalog.tables.0.group.surely_past().0, kept).unwrap_or(i64::MIN))
+}
+
+/// When the day began, in UTC, that was `span` before `now`; `None`: before any calendar.
+fn midnight_before(now: i64, span: &str) -> Option<i64> {
+    let span = parse_interval_month_day_nano(span).ok()?;
+    let rest =
+        TimeDelta::try_days(span.days.into())?.checked_add(&TimeDelta::nanoseconds(span.nanoseconds))?;
+    let months = Months::new(u32::try_from(span.months).ok()?);
+    let then = DateTime::from_timestamp_micros(now)?.checked_sub_months(months)?.checked_sub_signed(rest)?;
+    Some(then.date_naive().and_time(NaiveTime::MIN).and_utc().timestamp_micros())
 }
 
 /// Whether a table is to forget days that a roll-up has not taken in.
 pub(crate) fn waits(table: &Table) -> bool {
-    let behind = || {
-        let span = parse_interval_month_day_nano(table.metadata.properties().get(PROPERTY)?).ok()?;
-        let months = Months::new(u32::try_from(span.months).ok()?);
-        // A day goes once all of it lies so far back.
-        let rest = TimeDelta::try_days(i64::from(span.days) + 1)?
-            .checked_add(&TimeDelta::nanoseconds(span.nanoseconds))?;
-        let due = Utc::now().checked_sub_months(months)?.checked_sub_signed(rest)?;
-        Some(rollup::needed_from(table)? <= due.timestamp_micros())
-    };
-    table.metadata.current_snapshot_id().is_some() && behind() == Some(true)
+    let is_behind = |needed: i64| kept_from(table).is_ok_and(|kept| needed < kept);
+    table.metadata.current_snapshot_id().is_some() && rollup::needed_from(table).is_some_and(is_behind)
 }
 
 impl Lake {
@@ -82,7 +85,7 @@ impl Lake {
     pub(crate) fn roll_up_and_forget<'a>(&'a self, table: &'a Table) -> BoxFuture<'a, Result<()>> {
         async move {
             let rolled_up = self.roll_up(table).await;
-            if oldest(table)?.is_none() {
+            if kept_from(table)? == i64::MIN {
                 return rolled_up;
             }
             let catalog = table.catalog.tables.catalog(&Viewer::site()).await?;
@@ -97,9 +100,9 @@ impl Lake {
                     "retention waits for a roll-up that fails; VACUUM of the table says why"
                 );
             }
-            // As its owner: by now the name may mean another's.
-            let session = self.session_within(&now.row.owner)?;
-            if let Some(expired) = rollup::expired(&session, &now).await? {
+            if let Some(expired) = rollup::expired(&now)? {
+                // As its owner: by now the name may mean another's.
+                let session = self.session_within(&now.row.owner)?;
                 let (schema, name) = (quoted(&now.namespace), quoted(&now.name));
                 let deleted = session.query(format!("DELETE FROM {schema}.{name} WHERE {expired}")).await;
                 deleted.inspect_err(|_| metrics::counter!(WAITS).increment(1))?;
@@ -109,5 +112,23 @@ impl Lake {
             self.roll_up(table).await
         }
         .boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whole_days_go_and_none_too_early() {
+        let micros = |text: &str| DateTime::parse_from_rfc3339(text).expect("a time").timestamp_micros();
+        let check = |now: &str, span: &str, expected: &str| {
+            assert_eq!(midnight_before(micros(now), span), Some(micros(expected)), "{span} before {now}");
+        };
+        check("2027-03-31T23:59:59Z", "1 day", "2027-03-30T00:00:00Z");
+        check("2027-03-31T00:00:00Z", "90 days", "2026-12-31T00:00:00Z");
+        check("2027-03-31T05:00:00Z", "1 month", "2027-02-28T00:00:00Z");
+        check("2027-03-31T05:00:00Z", "1 day 6 hours", "2027-03-29T00:00:00Z");
+        check("2027-03-31T05:00:00Z", "100 years", "1927-03-31T00:00:00Z");
     }
 }

@@ -281,9 +281,7 @@ impl LakeSession {
     /// The state that one statement is planned in: where it names relations, the catalogue is of one moment (L5).
     async fn look(&self, statement: &Statement) -> Result<(SessionState, Option<Catalog>)> {
         let mut state = self.0.context.state();
-        if let Some(began) = *self.began() {
-            state.execution_props_mut().query_execution_start_time = Some(began);
-        }
+        state.execution_props_mut().query_execution_start_time = Some(self.now());
         let Some(tables) = &self.0.lake.0.tables else { return Ok((state, None)) };
         let named = EngineStatement::Statement(Box::new(statement.clone()));
         if !define::defines(statement) && state.resolve_table_references(&named)?.is_empty() {

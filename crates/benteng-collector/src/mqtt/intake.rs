@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use benteng_events::{BODY_MAX, Decoded};
 use benteng_ingest::events::Told;
-use benteng_ingest::{Error, Feeds, Room, known_by, now};
+use benteng_ingest::{Error, Feeds, Room, known_by};
 use benteng_telemetry::Micros;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
@@ -83,7 +83,7 @@ impl Intake {
     ///
     /// Cancellation: some may be stored; under the same key they are not stored twice.
     pub(super) async fn take(self: &Arc<Self>, message: Message, key: Key) {
-        let (message, arrived, mut pause) = (Arc::new(message), now(), PAUSE);
+        let (message, arrived, mut pause) = (Arc::new(message), self.feeds.now(), PAUSE);
         let began = Instant::now();
         loop {
             let (intake, body) = (Arc::clone(self), Arc::clone(&message));

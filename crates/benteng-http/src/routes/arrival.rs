@@ -4,7 +4,7 @@ use std::io::Read;
 
 use axum::body::Body;
 use benteng_identity::{Action, Resource};
-use benteng_ingest::{Feeds, Room, Transit, known_by, now};
+use benteng_ingest::{Feeds, Room, Transit, known_by};
 use benteng_meta::RequestKey;
 use benteng_objects::BodyIn;
 use benteng_telemetry::{Decoded, Micros};
@@ -30,6 +30,7 @@ pub(super) struct Coming {
     rest: BodyIn,
     uncounted: usize,
     transit: Transit,
+    feeds: Feeds,
 }
 
 /// A whole body, as it was sent.
@@ -62,7 +63,7 @@ pub(super) enum Packing {
 impl Coming {
     pub(super) fn new(feeds: &Feeds, caller: &Caller, body: Body, uncounted: usize) -> Coming {
         let transit = feeds.transit(&caller.0.name);
-        Coming { all: BytesMut::new(), rest: incoming(body), uncounted, transit }
+        Coming { all: BytesMut::new(), rest: incoming(body), uncounted, transit, feeds: feeds.clone() }
     }
 
     /// Reads on until there are `wanted` bytes, or the body ends.
@@ -80,8 +81,8 @@ impl Coming {
 
     /// Takes what has come for the whole body.
     pub(super) fn end(self, packing: Packing, key: Option<RequestKey>) -> Sent {
-        let Coming { all, transit, .. } = self;
-        Sent { body: all.freeze(), packing, key, arrived: now(), unit: String::new(), transit }
+        let Coming { all, transit, feeds, .. } = self;
+        Sent { body: all.freeze(), packing, key, arrived: feeds.now(), unit: String::new(), transit }
     }
 }
 

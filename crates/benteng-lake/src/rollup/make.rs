@@ -16,9 +16,10 @@ use super::{
     Columns, PARTS, Period, ROWS, SKETCH, STATE, State, TIME, is_in_reach, needed_from, part_of, periods,
     primitive, sql_type,
 };
+use crate::retain::kept_from;
 use crate::session::{literal, quoted};
 use crate::tables::{IN_FILES, Table, check_name};
-use crate::{Error, Lake, LakeSession, Result, retain};
+use crate::{Error, Lake, LakeSession, Result};
 
 /// How often a roll-up that lost a race is looked at again.
 const TRIES: usize = 20;
@@ -40,11 +41,8 @@ impl Lake {
 }
 
 /// The rows that a table keeps no longer and no roll-up needs, as a condition in SQL; `None`: there are none.
-pub(crate) async fn expired(session: &LakeSession, table: &Table) -> Result<Option<String>> {
-    let Some(needed) = needed_from(table) else {
-        return Ok(retain::oldest(table)?.map(|oldest| format!("{TIME} < {oldest}")));
-    };
-    let end = needed.min(kept_from(session, table).await?);
+pub(crate) fn expired(table: &Table) -> Result<Option<String>> {
+    let end = kept_from(table)?.min(needed_from(table).unwrap_or(i64::MAX));
     Ok((end > i64::MIN).then(|| within(&[(i64::MIN, end)], table)))
 }
 
@@ -82,9 +80,9 @@ async fn bring(session: &LakeSession, (namespace, name): (&str, &str), period: P
     let called = period.name_with(name, aside);
     let sql_name = format!("{}.{}", quoted(namespace), quoted(&called));
     // Rows beyond the retention count as well: they have waited for this.
-    let (kept, mut from, mut spans) = (kept_from(session, &table).await?, i64::MIN, None);
+    let (kept, mut from, mut spans) = (kept_from(&table)?, i64::MIN, None);
     if let (Some(rollup), Some(old)) = (&rollup, &old) {
-        from = old.from.max(kept_from(session, rollup).await?);
+        from = old.from.max(kept_from(rollup)?);
         let is_retyped = adapt(session, &sql_name, rollup, &columns.all(schema)).await?;
         if !is_retyped && has_grown(&table, old, &columns) {
             spans = stale(&table, rollup, old).await?;
@@ -190,17 +188,6 @@ async fn by_day(session: &LakeSession, table: &Table, count: &str, span: Span) -
     Ok(out)
 }
 
-/// From when on a table has all its rows.
-async fn kept_from(session: &LakeSession, table: &Table) -> Result<i64> {
-    let Some(oldest) = retain::oldest(table)? else { return Ok(i64::MIN) };
-    let rows = session.query(format!("SELECT arrow_cast({oldest}, 'Timestamp(Microsecond, None)')")).await?;
-    let row = rows.iter().find(|batch| batch.num_rows() > 0);
-    let at = row
-        .and_then(|row| row.column(0).as_primitive_opt::<TimestampMicrosecondType>())
-        .map(|at| at.value(0));
-    at.ok_or_else(|| Error::BadArgument(format!("{oldest} is no moment")))
-}
-
 /// Whether the table has but new columns since: old buckets have nothing in those, as old rows do.
 fn has_grown(table: &Table, old: &State, columns: &Columns) -> bool {
     let new = table.metadata.current_schema();
@@ -294,7 +281,8 @@ fn filled(rollup: &str, table: &Table, columns: &Columns, period: Period, within
 
 /// Whether a time lies within one of some spans, in SQL.
 fn within(spans: &[Span], table: &Table) -> String {
-    let zoned = primitive(table.metadata.current_schema(), TIME) == Some(&PrimitiveType::Timestamptz);
+    let kind = primitive(table.metadata.current_schema(), TIME);
+    let zoned = matches!(kind, Some(PrimitiveType::Timestamptz | PrimitiveType::TimestamptzNs));
     let zone = if zoned { "Some(\"UTC\")" } else { "None" };
     let at = |micros: i64| format!("arrow_cast({micros}, 'Timestamp(Microsecond, {zone})')");
     let span = |(from, to): &Span| match (*from, *to) {

@@ -49,7 +49,12 @@ impl LakeSession {
         self.0.transaction.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn began(&self) -> MutexGuard<'_, Option<DateTime<Utc>>> {
+    /// `now()` of a statement: when its transaction began, or itself.
+    pub(super) fn now(&self) -> DateTime<Utc> {
+        self.began().or_else(|| DateTime::from_timestamp_micros(self.0.lake.now().0)).unwrap_or_default()
+    }
+
+    fn began(&self) -> MutexGuard<'_, Option<DateTime<Utc>>> {
         self.0.began.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -59,7 +64,7 @@ impl LakeSession {
         let mut transaction = self.transaction();
         if matches!(*transaction, Transaction::None) {
             *transaction = Transaction::Begun;
-            *self.began() = Some(Utc::now());
+            *self.began() = DateTime::from_timestamp_micros(self.0.lake.now().0);
         }
     }
 
