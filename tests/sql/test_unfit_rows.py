@@ -32,9 +32,26 @@ def test_who_lacks_a_required_column_is_not_told_to_send_again(connection, send)
         send("t w=1")
 
 
+@pytest.mark.parametrize(("kind", "partitioning", "value"), [
+    ("date", "year(v)", "2147483647i"),
+    ("date", "month(v)", "-2147483648i"),
+    ("timestamptz", "hour(v)", "9223372036854775807i"),
+    ("bigint", "truncate(10, v)", "-9223372036854775807i"),
+])
+def test_a_value_that_no_partition_holds_leaves_its_row_out(connection, run, send, kind, partitioning, value):
+    connection.execute(f"CREATE TABLE t (v {kind}) WITH (partitioning = '{partitioning}')")
+    with pytest.raises(urllib.error.HTTPError, match="400") as refused:
+        send(f"t v={value}\nt v=1i")
+    assert "no partition holds" in refused.value.read().decode()
+    # Whoever changes rows writes them to files first.
+    connection.execute("DELETE FROM t WHERE time IS NULL")
+    assert run("SELECT count(*) FROM t") == [(1,)]
+
+
 def test_a_row_without_a_partition_holds_up_no_other_table(connection, run, send):
-    connection.execute("CREATE TABLE a (v date) WITH (partitioning = 'year(v)')")
+    connection.execute("CREATE TABLE a (v date)")
     send("a v=2147483647i")
+    connection.execute("ALTER TABLE a SET (partitioning = 'year(v)')")
     send("b v=1")
     deadline = time.monotonic() + 90
     while not run('SELECT 1 FROM "b$history" WHERE snapshot IS NOT NULL'):

@@ -260,7 +260,7 @@ impl Feeds {
         for waiting in std::mem::take(batch) {
             let admitted = self.0.tags.admit(name, &waiting.rows);
             let fitted = admitted.and_then(|Fitted { rows, refused }| {
-                let mut fitted = fit::to(&columns, &rows)?;
+                let mut fitted = fit::to(&columns, &rows)?.partitioned(&table)?;
                 fitted.refused.extend(refused);
                 Ok(fitted)
             });

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use arrow::array::{Array, ArrayRef, AsArray, BooleanArray, RecordBatch, StringArray, new_null_array};
 use arrow::compute::kernels::cmp::not_distinct;
-use arrow::compute::{CastOptions, cast_with_options, filter};
+use arrow::compute::{CastOptions, cast_with_options, filter, filter_record_batch};
 use arrow::datatypes::{DataType, Field, Schema, SchemaRef};
-use benteng_lake::{Error, Result, SHOWN_AS, literal, quoted, uuid_of};
+use benteng_lake::{Error, Result, SHOWN_AS, Table, literal, quoted, uuid_of};
 use datafusion::error::DataFusionError;
 
 /// Columns of a table: tags that carry values fill it otherwise (pain 25).
@@ -23,6 +23,21 @@ const SAFE: CastOptions<'static> =
 pub(crate) struct Fitted {
     pub(crate) rows: RecordBatch,
     pub(crate) refused: Vec<(u64, String)>,
+}
+
+impl Fitted {
+    /// Sets the rows aside that no partition of their table holds.
+    pub(crate) fn partitioned(mut self, table: &Table) -> Result<Fitted> {
+        let places = table.without_partition(&self.rows)?;
+        if !places.is_empty() {
+            let stay = (0..self.rows.num_rows()).map(|row| Some(places.binary_search(&row).is_err()));
+            self.rows = filter_record_batch(&self.rows, &stay.collect()).map_err(DataFusionError::from)?;
+            let why = "no partition holds these rows: a column that the table is partitioned by has NaN, or a date or \
+                       number that is out of range; send another value, or none";
+            self.refused.push((u64::try_from(places.len()).unwrap_or(u64::MAX), why.to_owned()));
+        }
+        Ok(self)
+    }
 }
 
 /// The columns that say of which series a row is, by what its decoder says of them; `None`: it is of none.
