@@ -1,11 +1,13 @@
 """A wrong clock deletes nothing, stamps nothing, and does not take site time along (C4, I8)."""
 
+import contextlib
 import datetime
 import signal
 import time
 import urllib.request
 
 import psycopg
+import pytest
 from clocks import clocks, finding  # noqa: F401
 from processes import Site, until
 
@@ -64,6 +66,25 @@ def test_c4_a_clock_that_jumps_deletes_no_row_and_stamps_none(binary, tmp_path, 
             until("clocks that agree", lambda: finding(site, "clocks")["level"] == "ok", 30)
 
 
+@pytest.mark.parametrize("offset", ["-1h", "+4500d"])
+def test_c4_a_wrong_clock_leaves_tables_that_others_can_read_and_change(binary, tmp_path, clocks, offset):
+    with Site(binary, tmp_path) as site:
+        right, wrong = site.found(), site.add("second", env=clocks.env("second"))
+        site.whole(2)
+        sql(right, "CREATE TABLE altered (n int)", "CREATE TABLE undone AS SELECT 1 AS n")
+        first = sql(right, 'SELECT snapshot FROM "undone$history" WHERE snapshot IS NOT NULL')
+        sql(right, "INSERT INTO undone VALUES (2)")
+        clocks.turn("second", offset)
+        sql(wrong, "ALTER TABLE altered ADD COLUMN m int", "CREATE TABLE made (n int)")
+        assert sql(right, "SELECT count(*) FROM altered") == 0
+        sql(wrong, f"CALL system.rollback('undone', {first})")
+        for name, rows in (("altered", 1), ("made", 1), ("undone", 2)):
+            changes = [f"INSERT INTO {name} (n) VALUES (3)", f"ALTER TABLE {name} ADD COLUMN more int"]
+            assert sql(right, *changes, f"SELECT count(*) FROM {name}") == rows
+            changed = sql(right, f"SELECT changed FROM system.tables WHERE name = '{name}'")
+            assert abs(changed.timestamp() - time.time()) < 1800, name
+
+
 def test_c4_site_time_takes_a_long_step_only_when_an_operator_says_so(binary, tmp_path, clocks):
     with Site(binary, tmp_path) as site:
         node = site.found(env=clocks.env("first"))
@@ -84,5 +105,10 @@ def test_c4_site_time_takes_a_long_step_only_when_an_operator_says_so(binary, tm
         assert kept(node) == [1] * len(TABLES)
         site.run("site", "step-time", str(datetime.datetime.now(datetime.timezone.utc).date() + datetime.timedelta(days=100)))
         assert finding(site, "site time")["level"] == "ok"
-        until("a write", lambda: site.run("bucket", "create", "arsip", code=(0, 1)) and "arsip" in site.run("bucket", "list"), 30)
-        assert kept(node) == [0] * len(TABLES)
+
+        def upkeep():
+            # Requests may fail right after a step.
+            with contextlib.suppress(psycopg.OperationalError):
+                return kept(node)
+
+        assert until("the upkeep", upkeep, 60) == [0] * len(TABLES)

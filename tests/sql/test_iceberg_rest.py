@@ -278,6 +278,23 @@ def test_a_commit_from_an_old_state_is_refused(catalog, space, ask):
     assert catalog.load_table((space, "basi")).scan().to_arrow().num_rows == 2
 
 
+def test_c4_a_snapshot_from_the_future_keeps_no_other_engine_out(catalog, space, ask):
+    table = catalog.create_table((space, "esok"), PEOPLE)
+    table.append(people(0, 1))
+    last = table.current_snapshot()
+    snapshot = {
+        "snapshot-id": 77,
+        "parent-snapshot-id": last.snapshot_id,
+        "sequence-number": 9,
+        "timestamp-ms": last.timestamp_ms + 8 * 3_600_000,
+        "manifest-list": last.manifest_list,
+        "summary": {"operation": "append"},
+    }
+    answer = ask("POST", f"namespaces/{space}/tables/esok", {"requirements": [], "updates": [{"action": "add-snapshot", "snapshot": snapshot}]})
+    assert kind(answer) == (400, "ValidationException") and "set your clock right" in str(answer[2])
+    table.append(people(1, 2))
+
+
 def test_views(catalog, space, ask):
     version = {
         "version-id": 1,

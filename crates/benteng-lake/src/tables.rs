@@ -43,6 +43,7 @@ mod room; // memory for what a table lists
 mod sorted; // the order of rows within files
 mod spaces; // namespaces
 mod stage; // tables that other engines create, and where
+mod stamp; // the times in metadata
 mod transact; // several tables at once
 mod turns; // who commits to a table now
 mod types; // Iceberg's types and Arrow's

@@ -23,6 +23,7 @@ use super::cache::check_size;
 use super::catalog::{Catalog, Table, called, split};
 use super::jobs::Jobs;
 use super::names::check_name;
+use super::stamp::{check_order, stamped};
 use crate::{Error, Result, Viewer};
 
 /// Bytes of metadata that are stored as they are.
@@ -101,7 +102,7 @@ impl Tables {
         let sort = new.sort.unwrap_or_else(SortOrder::unsorted_order);
         let metadata =
             TableMetadataBuilder::new(new.schema, partitions, sort, home.uri(), new.format, new.properties)?;
-        let metadata = Arc::new(metadata.build()?.metadata);
+        let metadata = Arc::new(stamped(metadata, None, self.now())?.build()?.metadata);
         let row = self.unborn(viewer, RelationKind::Table, home);
         let (catalog, namespace, name) = (catalog.clone(), new.namespace, new.name);
         Ok(Table { catalog, namespace, name, row, metadata, own: false, holds: Arc::default() })
@@ -245,16 +246,6 @@ impl Tables {
     pub(crate) fn snapshot_id(&self) -> i64 {
         i64::try_from(random_u64(&*self.0.host.random) >> 1).unwrap_or(1).max(1)
     }
-
-    /// Site time in milliseconds.
-    pub(crate) fn now(&self) -> i64 {
-        self.0.group.site_time().0 / 1000
-    }
-
-    /// Site time in milliseconds, never before the table's last update.
-    pub(crate) fn now_after(&self, metadata: &TableMetadata) -> i64 {
-        (self.0.group.site_time().0 / 1000).max(metadata.last_updated_ms())
-    }
 }
 
 /// Packed as other engines read it by its name. Source: Apache Iceberg, `TableMetadataParser.Codec`.
@@ -304,6 +295,10 @@ impl Home {
 pub(crate) fn updated(table: &Table, updates: Vec<TableUpdate>) -> Result<TableMetadata> {
     let before = (table.row.version > 0 && !table.own).then(|| table.metadata_location());
     let mut builder = TableMetadata::clone(&table.metadata).into_builder(before);
+    // A snapshot brings its time.
+    if !updates.iter().any(|update| matches!(update, TableUpdate::AddSnapshot { .. })) {
+        builder = stamped(builder, Some(&table.metadata), table.catalog.tables.now_after(&table.metadata))?;
+    }
     for update in updates {
         if let TableUpdate::SetProperties { updates } = &update {
             no_other_place(updates)?;
@@ -311,6 +306,7 @@ pub(crate) fn updated(table: &Table, updates: Vec<TableUpdate>) -> Result<TableM
         builder = update.apply(builder)?;
     }
     let metadata = builder.build()?.metadata;
+    check_order(&table.metadata, &metadata)?;
     if metadata.location().trim_end_matches('/') != table.metadata.location().trim_end_matches('/') {
         let what = format!("another location for table {}", table.called());
         return Err(Error::NotSupported { what, instead: "create a table there, and copy the rows" });

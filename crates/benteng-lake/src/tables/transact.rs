@@ -9,7 +9,7 @@ use iceberg::{TableRequirement, TableUpdate};
 use super::catalog::{Catalog, Table, called};
 use super::commit::{TableChange, needed, updated};
 use super::turns::TRIES;
-use super::{Tables, named_files};
+use super::{Tables, named_files, stamp};
 use crate::{Error, Result, Viewer};
 
 impl Tables {
@@ -65,6 +65,7 @@ impl Tables {
                 } else {
                     changed(catalog, change).await?
                 };
+                stamp::check_snapshots(&table, &change.updates)?;
                 let metadata = updated(&table, change.updates.clone())?;
                 looked.extend(table.place_as_seen()?);
                 named_files::check(&table, &metadata).await?;
