@@ -1,5 +1,6 @@
 //! Checks of the site, each with what to do about what it found.
 
+use benteng_consensus::TIME_MADE_UP_MAX;
 use benteng_http::api::{DoctorReport, Finding, Health, Level, NodeStatus, SiteStatus};
 use benteng_meta::ids::NodeId;
 
@@ -186,22 +187,29 @@ fn clocks(status: &SiteStatus) -> Finding {
 /// Whether site time is what the clocks agree on (C4).
 fn site_time(status: &SiteStatus) -> Finding {
     const CHECK: &str = "site time";
-    let Some(off) = status.site_time_off_seconds.filter(|off| off.unsigned_abs() > CLOCK_SECONDS_MAX) else {
+    let Some(off) = status.site_time_off_seconds else {
+        return finding(
+            Level::Warning,
+            CHECK,
+            "it is not known without a quorum",
+            "bring the quorum back first",
+        );
+    };
+    if off.unsigned_abs() <= CLOCK_SECONDS_MAX {
         return finding(Level::Ok, CHECK, &status.site_time, "");
-    };
-    let (direction, advice) = if off < 0 {
-        let advice = "look at the clocks (`timedatectl`). If they are wrong, set them right; else step site time to \
-                      them: `benteng site step-time YYYY-MM-DD`, with today's date";
-        ("behind", advice)
+    }
+    let (direction, otherwise) = if off < 0 {
+        ("behind", "step site time to them: `benteng site step-time YYYY-MM-DD`, with today's date")
+    } else if off.unsigned_abs() <= TIME_MADE_UP_MAX.as_secs() {
+        ("ahead of", "wait: site time never goes back, but loses an hour in twenty")
     } else {
-        (
-            "ahead of",
-            "look at the clocks (`timedatectl`). Site time never goes back: it loses an hour in twenty",
-        )
+        ("ahead of", "site time stays ahead: so much is not made up for")
     };
+    let advice =
+        format!("look at the clocks (`timedatectl`). If they are wrong, set them right; else {otherwise}");
     let message = format!("{} is {} {direction} the clocks", status.site_time, duration(off.unsigned_abs()));
     let level = if off.unsigned_abs() > CLOCK_SECONDS_FAR { Level::Problem } else { Level::Warning };
-    finding(level, CHECK, message, advice)
+    finding(level, CHECK, message, &advice)
 }
 
 fn certificates(status: &SiteStatus) -> Finding {
@@ -342,6 +350,14 @@ mod tests {
     }
 
     #[test]
+    fn c4_nobody_is_told_to_wait_for_time_that_does_not_come_back() {
+        for (days, words) in [(-1, "step-time"), (30, "an hour in twenty"), (31, "stays ahead")] {
+            let found = site_time(&SiteStatus { site_time_off_seconds: Some(days * 86_400), ..site() });
+            assert!(found.advice.contains(words), "{days} days: {found:?}");
+        }
+    }
+
+    #[test]
     fn each_trouble_is_found_and_comes_first() {
         let check = |change: fn(&mut SiteStatus), expected: Option<(&str, Level)>| {
             let mut status = site();
@@ -388,6 +404,7 @@ mod tests {
         check(|s| s.nodes[1].certificates_end_seconds = Some(86_400), Some(("certificates", Level::Warning)));
         check(|s| s.nodes[1].certificates_end_seconds = Some(-1), Some(("certificates", Level::Problem)));
         check(|s| s.nodes[1].clock_off_seconds = None, None);
+        check(|s| s.site_time_off_seconds = None, Some(("site time", Level::Warning)));
         check(|s| s.site_time_off_seconds = Some(3600), Some(("site time", Level::Warning)));
         check(|s| s.site_time_off_seconds = Some(-40 * 86_400), Some(("site time", Level::Problem)));
         check(

@@ -15,6 +15,8 @@ const FOLLOWED_MAX: i64 = 24 * 3_600_000_000;
 /// Nor does a start step further, and so far site time is slewed back. Time that is behind is set right by one command;
 /// time that is years ahead would stay so, and end whatever is kept for a while (decision 0047).
 const STEP_MAX: i64 = 30 * FOLLOWED_MAX;
+/// Site time that is further ahead of the clocks stays so.
+pub const TIME_MADE_UP_MAX: Duration = Duration::from_micros(STEP_MAX.unsigned_abs());
 /// No reply of the leader is that old when it is heard.
 const SAMPLE_AGE_MAX: i64 = 2_000_000;
 /// Slewing changes the rate by one part in so many.

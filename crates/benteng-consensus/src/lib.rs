@@ -48,6 +48,7 @@ mod upkeep; // flush, snapshot and purge
 mod wire; // our encoding of what is stored and sent
 
 pub use benteng_journal::Mark;
+pub use clock::TIME_MADE_UP_MAX;
 pub use error::{Error, Result};
 pub use group::{Group, GroupOptions, GroupStatus, View};
 pub use log::LogScrubbed;
