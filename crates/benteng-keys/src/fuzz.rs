@@ -63,10 +63,10 @@ pub fn keys_as_stored(bytes: &[u8]) {
     if let Ok(stored) = postcard::from_bytes::<StoredCa>(bytes) {
         assert!(SiteCa::open(&keys().root, &stored).is_err(), "I5: an authority that nobody sealed opens");
     }
-    if let Some(plain) = values::unpack(bytes.to_vec()) {
+    if let Some(plain) = values::unpack(bytes) {
         let mut packed = Vec::new();
         values::pack(&plain, &mut packed);
-        assert!(values::unpack(packed) == Some(plain), "a value changes when it is packed again");
+        assert!(values::unpack(&packed) == Some(plain), "a value changes when it is packed again");
     }
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     if let Some((node, site)) = parse_node_name(text) {

@@ -38,5 +38,5 @@ pub use layout::{
 pub use records::{RECORD_OVERHEAD, RecordKey, RecordKeys};
 pub use secret::SecretBytes32;
 pub use unseal::{Cost, RootKey, SealedRoot};
-pub use values::{VALUE_OVERHEAD, ValueOpener, ValueSealer};
+pub use values::{VALUE_OVERHEAD, ValueOpener, ValueSealer, ValueSeries};
 pub use wrap::{BucketKey, Dek, Kek, Keyring, PartKey, WrappedKey};

@@ -6,7 +6,8 @@
 //! No nonce comes from a log position: each opening of the state draws a salt of its own, and the
 //! nonce counts within it, in memory (K1). Rows of a snapshot are sealed like any others.
 
-use std::collections::HashMap;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -106,9 +107,9 @@ pub(crate) fn pack(plain: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Reads flag and body back; `None` if they are not what `pack` writes.
-pub(crate) fn unpack(packed: Vec<u8>) -> Option<Bytes> {
+pub(crate) fn unpack(packed: &[u8]) -> Option<Cow<'_, [u8]>> {
     match *packed.first()? {
-        RAW => Some(Bytes::from(packed).slice(1..)),
+        RAW => Some(packed[1..].into()),
         LZ4 => {
             let (len, body) = packed[1..].split_first_chunk::<4>()?;
             // The length is room that is made before anything is unpacked: no more than the body can fill.
@@ -124,7 +125,7 @@ pub(crate) fn unpack(packed: Vec<u8>) -> Option<Bytes> {
 /// Opens the values of one store, whichever process wrote them: knows a key per salt. Shared; `&self`.
 pub struct ValueOpener {
     store: SecretBytes32,
-    salts: RwLock<HashMap<u32, Arc<Cipher>>>,
+    salts: RwLock<BTreeMap<u32, Arc<Cipher>>>,
 }
 
 impl ValueOpener {
@@ -144,22 +145,49 @@ impl ValueOpener {
     /// Errors: `Version`, `UnknownSalt`, and `Value` if it does not authenticate: each means
     /// that this node's state is damaged (S6), never that a request is wrong.
     pub fn open(&self, key: &[u8], sealed: &[u8]) -> Result<Bytes> {
-        let damaged = Error::Value { len: sealed.len() };
-        let (&version, rest) = sealed.split_first().ok_or(damaged.clone())?;
+        let mut series = self.series();
+        Ok(match series.open(key, sealed)? {
+            Cow::Owned(unpacked) => unpacked.into(),
+            Cow::Borrowed(_) => Bytes::from(series.packed).slice(1..),
+        })
+    }
+
+    /// For the values of a scan.
+    pub fn series(&self) -> ValueSeries<'_> {
+        ValueSeries { opener: self, last: None, packed: Vec::new() }
+    }
+}
+
+/// Opens values one after the other in one buffer, and keeps the key of the last: neighbours mostly share their salt.
+pub struct ValueSeries<'a> {
+    opener: &'a ValueOpener,
+    last: Option<(u32, Arc<Cipher>)>,
+    /// Flag and body of the last value.
+    packed: Vec<u8>,
+}
+
+impl ValueSeries<'_> {
+    /// As [`ValueOpener::open`].
+    pub fn open(&mut self, key: &[u8], sealed: &[u8]) -> Result<Cow<'_, [u8]>> {
+        let damaged = || Error::Value { len: sealed.len() };
+        let (&version, rest) = sealed.split_first().ok_or_else(damaged)?;
         if version != VALUE_VERSION {
             return Err(Error::Version { what: "a stored value", version, known: VALUE_VERSION });
         }
-        let (number, rest) = rest.split_first_chunk::<4>().ok_or(damaged.clone())?;
+        let (number, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
         let number = u32::from_be_bytes(*number);
-        let (nonce, ciphertext) = rest.split_first_chunk::<NONCE>().ok_or(damaged.clone())?;
-        let cipher = {
-            let salts = self.salts.read().unwrap_or_else(PoisonError::into_inner);
-            salts.get(&number).cloned().ok_or(Error::UnknownSalt { number })?
+        let (nonce, ciphertext) = rest.split_first_chunk::<NONCE>().ok_or_else(damaged)?;
+        let cipher = match &mut self.last {
+            Some((last, cipher)) if *last == number => &*cipher,
+            other => {
+                let salts = self.opener.salts.read().unwrap_or_else(PoisonError::into_inner);
+                &other.insert((number, salts.get(&number).cloned().ok_or(Error::UnknownSalt { number })?)).1
+            }
         };
-        let mut buffer = ciphertext.to_vec();
-        let len = cipher.open(*nonce, key, &mut buffer).map_err(|_| damaged.clone())?.len();
-        buffer.truncate(len);
-        unpack(buffer).ok_or(damaged)
+        ciphertext.clone_into(&mut self.packed);
+        let len = cipher.open(*nonce, key, &mut self.packed).map_err(|_| damaged())?.len();
+        self.packed.truncate(len);
+        unpack(&self.packed).ok_or_else(damaged)
     }
 }
 

@@ -32,13 +32,13 @@ impl Rows {
     }
 
     fn open(&self, full: &[u8], sealed: &[u8]) -> benteng_host::Result<Bytes> {
-        let damaged = |e| {
-            self.damage.meet();
-            std::io::Error::new(std::io::ErrorKind::InvalidData, e)
-        };
-        self.opener
-            .open(full, sealed)
-            .map_err(|e| benteng_host::Error::new("open", "a row of the state", damaged(e)))
+        self.opener.open(full, sealed).map_err(|e| self.damaged(e))
+    }
+
+    fn damaged(&self, e: benteng_keys::Error) -> benteng_host::Error {
+        self.damage.meet();
+        let source = std::io::Error::new(std::io::ErrorKind::InvalidData, e);
+        benteng_host::Error::new("open", "a row of the state", source)
     }
 
     fn walk(
@@ -49,11 +49,11 @@ impl Rows {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> benteng_host::Result<()> {
         let (from, to) = self.bounds(from, to);
-        let mut failed = None;
-        let each = &mut |full: &[u8], sealed: &[u8]| match self.open(full, sealed) {
+        let (mut values, mut failed) = (self.opener.series(), None);
+        let each = &mut |full: &[u8], sealed: &[u8]| match values.open(full, sealed) {
             Ok(value) => visit(full.get(self.prefix.len()..).unwrap_or_default(), &value),
             Err(e) => {
-                failed = Some(e);
+                failed = Some(self.damaged(e));
                 Visit::Break(())
             }
         };
@@ -131,14 +131,14 @@ impl KvView for Rows {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Step,
     ) -> benteng_host::Result<()> {
         let (from, to) = self.bounds(from, to);
-        let mut failed = None;
-        let each = &mut |full: &[u8], sealed: &[u8]| match self.open(full, sealed) {
+        let (mut values, mut failed) = (self.opener.series(), None);
+        let each = &mut |full: &[u8], sealed: &[u8]| match values.open(full, sealed) {
             Ok(value) => match visit(full.get(self.prefix.len()..).unwrap_or_default(), &value) {
                 Step::Seek(key) => Step::Seek(self.full(&key)),
                 step => step,
             },
             Err(e) => {
-                failed = Some(e);
+                failed = Some(self.damaged(e));
                 Step::Stop
             }
         };

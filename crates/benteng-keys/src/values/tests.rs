@@ -44,13 +44,28 @@ proptest! {
     }
 
     #[test]
+    fn i4_a_value_of_a_series_has_nothing_of_the_one_before(
+        rows in prop::collection::vec((0..3_usize, any::<Vec<u8>>(), 1..4_usize, any::<bool>()), 0..20),
+    ) {
+        // The last one's salt is not known.
+        let sealers = [sealer(1, [1; 32]), sealer(2, [2; 32]), sealer(3, [1; 32])];
+        let opener = opener(&[(1, [1; 32]), (2, [2; 32])]);
+        let mut series = opener.series();
+        for (by, plain, repeats, in_its_place) in rows {
+            let plain = plain.repeat(repeats);
+            let opened = series.open(&[in_its_place.into()], &sealers[by].seal(&[1], &plain));
+            prop_assert_eq!(opened.ok().map(Cow::into_owned), (by < 2 && in_its_place).then_some(plain));
+        }
+    }
+
+    #[test]
     fn garbage_is_refused_without_panic(bytes: Vec<u8>) {
         prop_assert!(opener(&[(0, [1; 32]), (3, [1; 32])]).open(b"key", &bytes).is_err());
     }
 
     #[test]
     fn unpacking_garbage_never_panics(bytes: Vec<u8>) {
-        let _ = unpack(bytes);
+        let _ = unpack(&bytes);
     }
 }
 

@@ -8,8 +8,8 @@ use benteng_meta::ids::SiteTime;
 
 use crate::{checksum, names, xml};
 
-/// Most lines are shorter, but for their keys.
-const LINE_BYTES: usize = 256;
+/// Most lines are shorter, with their keys: a page that outgrows its room is copied.
+const LINE_BYTES: usize = 384;
 
 /// `Contents` elements, one after the other.
 pub(super) struct Lines(Vec<u8>);
@@ -23,8 +23,11 @@ impl Lines {
     pub(super) fn add(&mut self, key: &str, row: &ObjectRow, owner: Option<&str>) {
         self.raw("<Contents>");
         if let Some((kind, composite)) = row.checksum {
-            self.element("ChecksumAlgorithm", checksum::name(kind).as_str());
-            self.element("ChecksumType", checksum::type_name(composite).as_str());
+            self.raw("<ChecksumAlgorithm>");
+            self.raw(checksum::name(kind).as_str());
+            self.raw("</ChecksumAlgorithm><ChecksumType>");
+            self.raw(checksum::type_name(composite).as_str());
+            self.raw("</ChecksumType>");
         }
         // Writing into memory does not fail.
         let _ = write!(self.0, "<ETag>\"{}\"</ETag>", row.etag);
@@ -34,10 +37,11 @@ impl Lines {
         self.time(row.modified);
         self.raw("</LastModified>");
         if let Some(owner) = owner {
-            self.raw("<Owner>");
-            self.element("DisplayName", owner);
-            self.element("ID", owner);
-            self.raw("</Owner>");
+            self.raw("<Owner><DisplayName>");
+            self.text(owner);
+            self.raw("</DisplayName><ID>");
+            self.text(owner);
+            self.raw("</ID></Owner>");
         }
         let _ = write!(self.0, "<Size>{}</Size>", row.size);
         self.raw("<StorageClass>STANDARD</StorageClass></Contents>");
@@ -49,16 +53,6 @@ impl Lines {
 
     fn raw(&mut self, text: &str) {
         self.0.extend_from_slice(text.as_bytes());
-    }
-
-    fn element(&mut self, name: &str, text: &str) {
-        for part in ["<", name, ">"] {
-            self.raw(part);
-        }
-        self.text(text);
-        for part in ["</", name, ">"] {
-            self.raw(part);
-        }
     }
 
     /// Text with what XML would read otherwise, or change, written as references.
