@@ -52,12 +52,18 @@ pub(crate) struct Walk {
     end: u64,
     window: Bytes,
     window_at: u64,
+    ahead: u64,
 }
 
 impl Walk {
     /// A walk from `at`, where record `number` lies, to `end`.
     pub(crate) fn new(file: Arc<dyn File>, life: Life, at: u64, number: u64, end: u64) -> Walk {
-        Walk { file, life, at, number, end, window: Bytes::new(), window_at: at }
+        Walk { file, life, at, number, end, window: Bytes::new(), window_at: at, ahead: AHEAD }
+    }
+
+    /// The same, reading so many `bytes` at once.
+    pub(crate) fn with_ahead(self, bytes: u64) -> Walk {
+        Walk { ahead: bytes, ..self }
     }
 
     /// Where the walk stands.
@@ -161,6 +167,14 @@ impl Walk {
         Ok(whole.then_some(body))
     }
 
+    /// Whether [`Walk::body`] would give one. What the window has and the rest are not copied together.
+    pub(crate) async fn is_sound(&mut self, found: &Found) -> benteng_host::Result<bool> {
+        let (at, n) = (found.offset + found.header.body_at() as u64, u64::from(found.header.body_len));
+        let held = (self.window_at + self.window.len() as u64).saturating_sub(at).min(n);
+        let (front, rest) = (self.bytes(at, held).await?, self.bytes(at + held, n - held).await?);
+        Ok((front.len() + rest.len()) as u64 == n && crc32c([&front[..], &rest[..]]) == found.header.body_crc)
+    }
+
     /// Whether these bytes are all zeros.
     pub(crate) async fn is_blank(&mut self, range: Range<u64>) -> benteng_host::Result<bool> {
         Ok(self.bytes(range.start, range.end - range.start).await?.iter().all(|byte| *byte == 0))
@@ -173,7 +187,7 @@ impl Walk {
             let from = usize::try_from(at - self.window_at).expect("inside the window");
             return Ok(self.window.slice(from..from + usize::try_from(n).expect("inside the window")));
         }
-        let ahead = if at > window_end + JUMP { AHEAD_AFTER_JUMP } else { AHEAD };
+        let ahead = if at > window_end + JUMP { AHEAD_AFTER_JUMP } else { self.ahead };
         // Keep what the window already has: reading on costs no byte twice.
         let mut joined = BytesMut::new();
         if at >= self.window_at && at < window_end {

@@ -22,7 +22,7 @@ use crate::record::SegmentNo;
 use crate::segment::{HEADER_BYTES, SegmentHeader, spare_name, unfinished_name};
 use crate::stats::{Counters, Stats};
 use crate::table::Table;
-use crate::verify::{Mark, RawBodies, Verified};
+use crate::verify::{Mark, RawBodies};
 
 /// What the keeper is told.
 pub(crate) enum Errand {
@@ -63,6 +63,10 @@ const SLICE_BYTES: u64 = 1 << 20;
 /// How many times as long as a slice took nothing is done after it: replicas fill their segments together, and all
 /// of them would zero new ones at once.
 const REST: u32 = 3;
+/// The same after a slice of a last reading, and how long at most, shared among the segments that wait: as slowly as keeps
+/// up. Requests wait behind a reading in one burst (decision 0049).
+const READING_REST: u32 = 24;
+const READING_REST_MAX: Duration = Duration::from_millis(50);
 /// A segment that fewer batches fill is only allocated.
 const BATCHES_MIN: u64 = 256;
 /// And one for batches beyond this: so many zeros take as long as the metadata of a sync.
@@ -200,30 +204,39 @@ impl Spares {
 
     /// Reads a released segment a last time (I4): many live too briefly for a scrub, and new records would go to the same
     /// sectors. Says whether it is sound to its end; it is given up unread if the device needs its room (O6).
-    async fn reads_well(&self, segment: Closed) -> benteng_host::Result<bool> {
-        let mut mark = Mark::default();
+    async fn reads_well(&self, segment: Closed) -> bool {
+        match self.read_again(segment).await {
+            Ok(to_its_end) => to_its_end,
+            Err(Error::Damaged { segment, offset, why }) => {
+                self.stats.released_damaged();
+                let file = self.table.path(segment);
+                error!(file = %file.display(), offset, why, "a segment that is no longer needed is damaged; it is removed");
+                planted(Bug::DamageRecycled)
+            }
+            Err(error) => {
+                warn!(%error, "a segment that is no longer needed is removed without a last reading");
+                false
+            }
+        }
+    }
+
+    async fn read_again(&self, segment: Closed) -> Result<bool, Error> {
+        let mut reading = self.table.reading(segment, Mark::default()).await?.with_ahead(SLICE_BYTES);
         loop {
-            let needed = self.count() < self.target;
-            if !needed && !self.is_ample().await? {
+            let (needed, ample) = (self.count() < self.target, self.is_ample().await?);
+            if !needed && !ample {
                 return Ok(false);
             }
             let began = self.host.clock.now();
-            match self.table.verify_within(segment, mark, SLICE_BYTES, RawBodies::Read).await {
-                Ok(Verified { next: Some(next), .. }) if next.segment() < segment.number.0 => mark = next,
-                Ok(_) => return Ok(true),
-                Err(Error::Damaged { segment, offset, why }) => {
-                    self.stats.released_damaged();
-                    let file = self.table.path(segment);
-                    error!(file = %file.display(), offset, why, "a segment that is no longer needed is damaged; it is removed");
-                    return Ok(planted(Bug::DamageRecycled));
-                }
-                Err(error) => {
-                    warn!(%error, "a segment that is no longer needed is removed without a last reading");
-                    return Ok(false);
-                }
+            reading.stretch(SLICE_BYTES, RawBodies::Read).await?;
+            if reading.has_ended {
+                return Ok(true);
             }
-            if !needed {
-                sleep(&*self.host.clock, self.host.clock.now().since(began) * REST).await;
+            if ample {
+                let took = self.host.clock.now().since(began);
+                let waiting = u32::try_from(self.table.leaving.load(Ordering::Relaxed)).unwrap_or(u32::MAX);
+                let rest = (took * READING_REST).min(READING_REST_MAX) / waiting.max(1);
+                sleep(&*self.host.clock, if needed { rest / 2 } else { rest.max(took * REST) }).await;
             }
         }
     }
@@ -231,7 +244,7 @@ impl Spares {
     /// Turns the file of a released segment into a spare, or removes it.
     async fn recycle(&self, segment: Closed) -> benteng_host::Result<()> {
         let path = &self.table.path(segment.number);
-        let wanted = self.reads_well(segment).await?
+        let wanted = self.reads_well(segment).await
             && (self.count() < self.target || self.count() < self.target + KEPT && self.is_ample().await?);
         let spare = if wanted { self.inspect(path).await? } else { None };
         match spare {

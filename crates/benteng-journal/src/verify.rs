@@ -78,26 +78,57 @@ impl Table {
         let Some(segment) = self.behind(mark.behind).filter(|segment| segment.number <= last) else {
             return Ok(Verified::default());
         };
-        self.verify_within(segment.extent().0, Mark { last: Some(last), ..mark }, budget, raw).await
+        let mut reading = self.reading(segment.extent().0, mark).await?;
+        let bytes = reading.stretch(budget, raw).await?;
+        let Reading { number, walk, has_ended } = reading;
+        let within = Within { segment: number, offset: walk.at(), record: walk.number() };
+        let (behind, within) = if has_ended { (number, None) } else { (mark.behind, Some(within)) };
+        Ok(Verified { bytes, next: Some(Mark { behind, within, last: Some(last) }) })
     }
 
-    /// The same in one segment, live or released.
-    pub(crate) async fn verify_within(
+    /// Begins to read a segment, live or released; at `mark` if that lies in it.
+    pub(crate) async fn reading(
         &self,
         Closed { number, end, .. }: Closed,
         mark: Mark,
-        budget: u64,
-        raw: RawBodies<'_>,
-    ) -> Result<Verified, Error> {
+    ) -> Result<Reading, Error> {
         // Opened anew: the header may have rotted since it was read.
         let reader = self.open(number, Source::Device).await.map_err(|e| e.or_damaged(number, 0))?;
         let (offset, record) = match mark.within {
             Some(within) if within.segment == number => (within.offset, within.record),
             _ => (HEADER_BYTES, 0),
         };
-        let mut walk = Walk::new(reader.file.clone(), reader.life, offset, record, end);
-        let mut bytes = 0;
-        if record == 0 {
+        Ok(Reading {
+            number,
+            walk: Walk::new(reader.file, reader.life, offset, record, end),
+            has_ended: false,
+        })
+    }
+
+    /// Holds the watermark beside the segments against its checksum.
+    pub(crate) async fn verify_watermark(&self) -> Result<(), Error> {
+        let loaded = Watermark::load(&*self.disk, &self.dir, self.store, &*self.cipher).await;
+        loaded.map(drop).map_err(|e| e.or_damaged(SegmentNo(0), 0))
+    }
+}
+
+/// The verification of one segment, with what it has read ahead.
+pub(crate) struct Reading {
+    number: SegmentNo,
+    walk: Walk,
+    pub(crate) has_ended: bool,
+}
+
+impl Reading {
+    /// As [`Walk::with_ahead`].
+    pub(crate) fn with_ahead(self, bytes: u64) -> Reading {
+        Reading { walk: self.walk.with_ahead(bytes), ..self }
+    }
+
+    /// Goes on for about `budget` bytes, and says how many they were. Errors: `Damaged`, `Io`.
+    pub(crate) async fn stretch(&mut self, budget: u64, raw: RawBodies<'_>) -> Result<u64, Error> {
+        let (number, walk, mut bytes) = (self.number, &mut self.walk, 0);
+        if walk.number() == 0 {
             bytes = HEADER_BYTES;
             let blank = walk.is_blank(USED as u64..HEADER_BYTES).await;
             if !blank.map_err(|e| Error::Io(e).or_damaged(number, 0))? {
@@ -109,7 +140,8 @@ impl Table {
             let unread = |e| Error::Io(e).or_damaged(number, at);
             match walk.next().await.map_err(unread)? {
                 Step::End => {
-                    return Ok(Verified { bytes, next: Some(Mark { behind: number, within: None, ..mark }) });
+                    self.has_ended = true;
+                    return Ok(bytes);
                 }
                 Step::Bad(why) => return Err(Error::damaged(number, walk.at(), why)),
                 Step::Record(found) => {
@@ -119,7 +151,7 @@ impl Table {
                         && is_theirs(found.header.place(number, found.offset), &found.tag)
                     {
                         bytes += if body > JUMP { stored - body } else { stored };
-                    } else if walk.body(&found).await.map_err(unread)?.is_some() {
+                    } else if walk.is_sound(&found).await.map_err(unread)? {
                         bytes += stored;
                     } else {
                         return Err(Error::damaged(number, found.offset, UNSOUND));
@@ -132,16 +164,8 @@ impl Table {
             }
             // At least one record, or it would never end.
             if bytes >= budget {
-                break;
+                return Ok(bytes);
             }
         }
-        let within = Within { segment: number, offset: walk.at(), record: walk.number() };
-        Ok(Verified { bytes, next: Some(Mark { within: Some(within), ..mark }) })
-    }
-
-    /// Holds the watermark beside the segments against its checksum.
-    pub(crate) async fn verify_watermark(&self) -> Result<(), Error> {
-        let loaded = Watermark::load(&*self.disk, &self.dir, self.store, &*self.cipher).await;
-        loaded.map(drop).map_err(|e| e.or_damaged(SegmentNo(0), 0))
     }
 }

@@ -254,6 +254,9 @@ impl File for RealFile {
 
     fn read_mut(&self, offset: u64, n: usize) -> Fut<Result<Buffer>> {
         match self.bypass.uncached {
+            Uncached::EveryRead if n >= LARGE => {
+                return self.read_apart(move |direct, file| direct.read_device(file, offset, n));
+            }
             Uncached::EveryRead => {
                 return self
                     .read_apart(move |direct, file| direct.read_copied(file, offset, n).map(Buffer::from));

@@ -25,7 +25,10 @@ fn is_kept(bench: &Bench, contents: &[u8]) -> bool {
 #[test]
 fn i4_only_a_sound_file_is_used_again() {
     // The header, its padding, the base, the first body and the last one, which is slices away.
-    for flipped in [None, Some(20), Some(2000), Some(4100), Some(9000), Some((3 << 20) - 1)] {
+    let places = [20, 2000, 4100, 9000, (3 << 20) - 1];
+    // Both sides of the end of a read, which lies in the second body.
+    let astride = [(1 << 20) - 1, (1 << 20) + 2000];
+    for flipped in places.into_iter().chain(astride).map(Some).chain([None]) {
         let mut bench = Bench::new(40);
         bench.options.segment_bytes = 4 << 20;
         bench.boot(async |journal, _, _| {
@@ -44,6 +47,30 @@ fn i4_only_a_sound_file_is_used_again() {
             assert_eq!(is_kept(&bench, &contents), flipped.is_none(), "{flipped:?}");
         });
     }
+}
+
+/// Found in `tools/nemesis soak`: each slice opened the file anew and took many reads, so readings fell behind.
+#[test]
+fn i7_a_last_reading_asks_the_disk_for_whole_slices() {
+    const MIB: u64 = 16;
+    let mut bench = Bench::new(46);
+    bench.options.segment_bytes = (MIB + 1) << 20;
+    bench.options.expected = crate::Batches::Large;
+    bench.boot(async |journal, _, _| {
+        for _ in 0..4 * MIB {
+            let body = Body::Raw(vec![vec![7; (256 << 10) + 1].into()]);
+            let pending = journal.submit(vec![Record { kind: ENTRY, tag: Bytes::new(), body }]).await;
+            pending.expect("runs").await.expect("is durable");
+        }
+        let newest = journal.roll().await.expect("rolls");
+        quiet(&bench).await;
+        let before = bench.world.ops();
+        journal.release(Release::Before(newest)).await.expect("releases");
+        assert_eq!(scrubbed(&journal).await, 0);
+        // For each, a read and a look at the free room.
+        let ops = bench.world.ops() - before;
+        assert!((MIB..4 * MIB).contains(&ops), "the disk was asked {ops} times");
+    });
 }
 
 #[test]

@@ -71,6 +71,11 @@ impl Direct {
         if self.recent.lock().unwrap_or_else(PoisonError::into_inner).is_hot(read) {
             return super::read_at(file, offset, n).map(Buffer::from);
         }
+        self.read_device(file, offset, n)
+    }
+
+    /// As [`Direct::read_copied`], without the copy while a page is free.
+    pub(super) fn read_device(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Buffer> {
         match self.read_lent(file, offset, n)? {
             Some(lent) => Ok(lent),
             None => self.read_copied(file, offset, n).map(Buffer::from),
