@@ -27,7 +27,7 @@ pub(crate) async fn run(args: DevArgs) -> Result<ExitCode> {
         output::print(&format!("node {index} serves\n"))?;
         return Ok(ExitCode::SUCCESS);
     }
-    log::init("info", LogFormat::Auto, Some("dev".into()))?;
+    log::init("info", LogFormat::Auto, "dev")?;
     create_private_dir(&args.data)?;
     let data =
         std::fs::canonicalize(&args.data).with_context(|| format!("cannot enter {}", args.data.display()))?;

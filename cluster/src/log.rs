@@ -1,23 +1,34 @@
 //! Logs on standard error, and what a panic does.
 
+mod outbox;
 mod strangers;
 
 use std::io::{self, IsTerminal, Write};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tracing::Level;
+use tracing::{Level, Metadata};
 use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, fmt};
 
+use self::outbox::Outbox;
 use crate::config::LogFormat;
+
+/// The field of a line after which the process aborts: that one is waited for.
+const FATAL: &str = "fatal";
+/// How long a process that ends waits for its last lines.
+const LAST_WORDS: Duration = Duration::from_secs(1);
+
+static OUTBOX: OnceLock<Arc<Outbox>> = OnceLock::new();
 
 /// Installs the log for the whole process. `name` marks every line, for processes that share an output.
 ///
 /// Errors: a filter that does not parse.
-pub(crate) fn init(filter: &str, format: LogFormat, name: Option<String>) -> Result<()> {
+pub(crate) fn init(filter: &str, format: LogFormat, name: &str) -> Result<()> {
     let filter = EnvFilter::try_new(filter).with_context(|| {
         format!("log.filter {filter:?} is no filter; write as in `info,benteng_consensus=debug`")
     })?;
@@ -27,10 +38,12 @@ pub(crate) fn init(filter: &str, format: LogFormat, name: Option<String>) -> Res
         LogFormat::Human => false,
         LogFormat::Json => true,
     };
-    let writer = Named { mark: name.map(|name| mark(&name, json)) };
+    let no_thread = "the log gets no thread; raise the limit of tasks";
+    let outbox = Outbox::start(io::stderr()).context(no_thread)?;
+    let writer = Named { mark: mark(name, json), outbox: OUTBOX.get_or_init(|| outbox) };
     let base = fmt().with_env_filter(filter).with_ansi(terminal && !json).with_writer(writer);
     let discreet = filter_fn(|event| is_discreet(*event.level(), event.target()));
-    let strangers = strangers::Limit::start().context("the log gets no thread; raise the limit of tasks")?;
+    let strangers = strangers::Limit::start().context(no_thread)?;
     let installed = if json {
         base.json().flatten_event(true).finish().with(discreet).with(strangers).try_init()
     } else {
@@ -39,6 +52,11 @@ pub(crate) fn init(filter: &str, format: LogFormat, name: Option<String>) -> Res
     installed.map_err(|e| anyhow::anyhow!("the log cannot be installed: {e}"))?;
     install_panic_hook();
     Ok(())
+}
+
+/// Waits for the lines so far, before the process ends. False: standard error stalls, and would hold up whoever writes to it.
+pub(crate) fn drain() -> bool {
+    OUTBOX.get().is_none_or(|outbox| outbox.drain(LAST_WORDS))
 }
 
 /// Whether an event may be logged, whatever the filter asks for (I5). Our own crates keep secrets, bodies
@@ -60,7 +78,6 @@ fn mark(name: &str, json: bool) -> Mark {
     }
 }
 
-#[derive(Clone)]
 struct Mark {
     text: String,
     replaces: usize,
@@ -68,37 +85,41 @@ struct Mark {
 
 /// Standard error with a mark before each line. The layer above hands over whole lines.
 struct Named {
-    mark: Option<Mark>,
+    mark: Mark,
+    outbox: &'static Outbox,
 }
 
 impl<'a> MakeWriter<'a> for Named {
     type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Line<'a> {
-        Line { mark: self.mark.as_ref() }
+        Line { to: self, level: Level::INFO, fatal: false }
+    }
+
+    fn make_writer_for(&'a self, event: &Metadata<'_>) -> Line<'a> {
+        Line { to: self, level: *event.level(), fatal: event.fields().field(FATAL).is_some() }
     }
 }
 
 struct Line<'a> {
-    mark: Option<&'a Mark>,
+    to: &'a Named,
+    level: Level,
+    fatal: bool,
 }
 
 impl Write for Line<'_> {
+    /// Never fails: the layer above would say so by `eprintln!`, which panics where standard error does not work.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let mut err = io::stderr().lock();
-        let written = match self.mark {
-            Some(mark) => {
-                // One call per line: lines of several processes on one pipe do not mix.
-                let rest = line.get(mark.replaces..).unwrap_or_default();
-                err.write_all(&[mark.text.as_bytes(), rest].concat())
-            }
-            None => err.write_all(line),
-        };
-        written.map(|()| line.len())
+        let Named { mark, outbox } = self.to;
+        outbox.post(self.level, [mark.text.as_bytes(), line.get(mark.replaces..).unwrap_or_default()]);
+        if self.fatal {
+            drain();
+        }
+        Ok(line.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().lock().flush()
+        Ok(())
     }
 }
 
@@ -115,7 +136,9 @@ fn install_panic_hook() {
                 at,
                 "broken invariant: the node stops at once; report this with the log before it"
             );
-            default(panic);
+            if drain() {
+                default(panic);
+            }
             std::process::abort();
         }
         tracing::error!(why = message, at, "panic");

@@ -24,6 +24,7 @@ mod tls; // certificates of the doors
 mod trust; // whose certificates a command believes
 mod unseal; // where the root key comes from
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -73,10 +74,15 @@ fn main() -> ExitCode {
             return ExitCode::from(code);
         }
     };
-    match start(cli) {
+    // The line of a panic, too, is still on its way.
+    let outcome = catch_unwind(AssertUnwindSafe(|| start(cli)));
+    let is_heard = log::drain();
+    match outcome.unwrap_or_else(|panic| resume_unwind(panic)) {
         Ok(code) => code,
         Err(error) => {
-            output::say(&format!("error: {}", output::with_causes(&error)));
+            if is_heard {
+                output::say(&format!("error: {}", output::with_causes(&error)));
+            }
             ExitCode::from(match &error {
                 error if error.is::<Usage>() => USAGE,
                 error if error.is::<server::Superseded>() => SUPERSEDED,

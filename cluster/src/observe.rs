@@ -18,10 +18,11 @@ const BYTES: &[f64] =
 const UPKEEP: Duration = Duration::from_secs(5);
 /// Counters of which one event, or one burst, raises an alert. They are there from the start: `increase` does not see a
 /// series that begins at 1 (Prometheus, "Instrumentation", "Avoid missing metrics").
-const ALARMS: [&str; 8] = [
+const ALARMS: [&str; 9] = [
     "benteng_panics_total",
     "benteng_http_logins_refused_total",
     "benteng_kv_merged_damaged_total",
+    "benteng_log_lines_lost_total",
     "benteng_objects_copies_not_authentic_total",
     "benteng_objects_dead_marks_on_live_attempts_total",
     "benteng_objects_scrub_found_total",
@@ -75,6 +76,7 @@ pub(crate) fn install() -> Result<()> {
 /// What the metrics of this crate and of the HTTP door mean; each other crate describes its own.
 fn describe() {
     metrics::describe_counter!("benteng_panics_total", "Panics since the process started.");
+    metrics::describe_counter!("benteng_log_lines_lost_total", "Lines that standard error did not take.");
     metrics::describe_counter!("benteng_http_requests_total", "Requests of the HTTP door by status.");
     metrics::describe_counter!("benteng_http_panics_total", "Requests of the HTTP door that met a defect.");
     metrics::describe_counter!(

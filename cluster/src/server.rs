@@ -47,7 +47,7 @@ pub(crate) async fn run(file: &Path, mode: Mode) -> Result<ExitCode> {
             .context("cannot bind to the parent")?;
     }
     let config = own_config(file)?;
-    log::init(&config.log.filter, config.log.format, Some(config.node.name.clone()))?;
+    log::init(&config.log.filter, config.log.format, &config.node.name)?;
     // Signals first: one that comes during a long start must not kill an open store.
     let stop = Stop::new(mode)?;
     let reload = Reload::new(file)?;
@@ -290,7 +290,7 @@ pub(crate) fn init(file: &Path) -> Result<()> {
 /// `benteng recover`.
 pub(crate) async fn recover(file: &Path, accept_loss: bool) -> Result<()> {
     let config = own_config(file)?;
-    log::init(&config.log.filter, config.log.format, Some(config.node.name.clone()))?;
+    log::init(&config.log.filter, config.log.format, &config.node.name)?;
     let Some(formation) = Formation::load(&config)? else {
         bail!("{} belongs to no site; there is nothing to recover", config.node.data_dir.display());
     };

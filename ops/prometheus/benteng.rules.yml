@@ -229,6 +229,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns nodes away"
           runbook: ops/runbooks/peers-turned-away.md
+      - alert: BentengLogLinesLost
+        expr: increase(benteng_log_lines_lost_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its log"
+          runbook: ops/runbooks/lines-lost.md
       # `or` keeps all three, as their labels differ; `+` gives nothing if one is missing.
       # S3 refuses a bad key before it knows the operation.
       - alert: BentengLoginsRefused

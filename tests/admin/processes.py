@@ -46,8 +46,8 @@ class Node:
     def url(self):
         return f"{'https' if 'loopback = true' in self.more else 'http'}://127.0.0.1:{self.ports['http']}"
 
-    def start(self):
-        self.log = open(self.site.folder / f"{self.name}.log", "a")
+    def start(self, log=None):
+        self.log = log or open(self.site.folder / f"{self.name}.log", "a")
         self.process = subprocess.Popen(
             [self.site.binary, "server", "--config", str(self.file)], stderr=self.log, env={**os.environ, **self.env}
         )

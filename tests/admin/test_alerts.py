@@ -27,6 +27,7 @@ CASES = {
     "no leader": ("BentengNoLeader", {"benteng_raft_knows_leader{}": "0x40 1x400"}),
     "one node hears none": ("BentengNodeCutOff", {"benteng_raft_knows_leader{}": "0x40 1x400", 'benteng_raft_knows_leader{node="b",}': "1x440"}),
     "a snapshot without room": ("BentengSnapshotWaitsForRoom", {"benteng_raft_snapshot_lacks_bytes{}": "5000000x40 0x400"}),
+    "a log that nobody takes": ("BentengLogLinesLost", {"benteng_log_lines_lost_total{}": "0x32 9x400"}),
     "guesses at http alone": ("BentengLoginsRefused", {HTTP: GUESSES}),
     "guesses at sql alone": ("BentengLoginsRefused", {SQL: GUESSES}),
     "an old s3 key": ("BentengLoginsRefused", {S3: GUESSES}),

@@ -99,7 +99,7 @@ def test_an_expired_certificate_of_a_door_is_said_and_a_new_one_is_taken(binary,
         site.found()
         more = f'[tls]\nloopback = true\ncert_file = "{cert}"\nkey_file = "{key}"\n'
         second = site.add("second", more=more)
-        assert "the certificate of the doors has expired" in second.said()
+        until("a line in the log", lambda: "the certificate of the doors has expired" in second.said())
         found = until("what is said of it", lambda: (f := finding(site, "certificates"))["level"] == "problem" and f, 30)
         assert "second" in found["message"] and "ended 70 days ago" in found["message"], found
         assert "tls.cert_file" in found["advice"]

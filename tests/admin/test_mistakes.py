@@ -146,7 +146,7 @@ def test_a_state_that_lies_elsewhere_is_refused_to_a_new_node_and_told_to_an_old
     attach((first.data_dir / "kv").rename(site.folder / "disk"), first.data_dir / "kv")
     first.start()
     serves(first)
-    assert "kv is a mount or a link" in first.said()
+    until("a line in the log", lambda: "kv is a mount or a link" in first.said())
 
 
 def stretch(segment):

@@ -180,7 +180,7 @@ def test_garbage_and_what_is_too_long_stop_nothing(site, broker, rows, name):
     long = "[" + "1" * (20 << 20)
     broker.tell(f"sensor/{name}/senml", good[0], "{", "\x01\x02", good[1], long, good[2], "[]", good[3])
     until("the good ones", lambda: rows("count(*)", f"{name}:%") == [(4,)])
-    assert "a message was refused" in leader(site).said()
+    until("a line in the log", lambda: "a message was refused" in leader(site).said())
 
 
 def test_a_broker_that_comes_back_is_heard_and_nothing_is_there_twice(site, broker, rows, name):

@@ -153,6 +153,13 @@ class Bit:
             log.seek(since or self.logged)
             return b"".join(line for line in log if b'"process":"node-%d"' % self.node in line)
 
+    def is_reported(self):
+        """A line reaches the log a moment after its cause."""
+        until = time.monotonic() + 1
+        while not (found := DAMAGE.search(self.said())) and time.monotonic() < until:
+            time.sleep(0.05)
+        return bool(found)
+
     def runs(self):
         return os.path.exists(f"/proc/{self.site.env[f'BENTENG_NODE_{self.node}_PID']}")
 
@@ -187,9 +194,9 @@ class Bit:
             scrub.kill()
             has_ended = scrub.wait() == 0
             self.is_last = has_ended and self.is_beyond_repair()
-            if self.is_last or (has_ended and not DAMAGE.search(self.said())):
+            if self.is_last or (has_ended and not self.is_reported()):
                 break
-        if not DAMAGE.search(self.said()):
+        if not self.is_reported():
             breaches.append(f"{self} was not detected, and is {'still there' if self.is_there() else 'gone'}")
         elif self.is_there() and not self.is_last:
             breaches.append(f"{self} was detected, and is still there after {HEAL_MAX:.0f} s")

@@ -9,7 +9,8 @@ pub struct ProcessAbort;
 
 impl Fate for ProcessAbort {
     fn abort(&self, why: &str) -> Fut<Infallible> {
-        tracing::error!(why, "node stops at once: going on would break a promise");
+        // The log waits for a line with this field.
+        tracing::error!(why, fatal = true, "node stops at once: going on would break a promise");
         std::process::abort()
     }
 }

@@ -26,7 +26,10 @@ impl Random for SystemEntropy {
     fn fill(&self, out: &mut [u8]) {
         if self.source.fill(out).is_err() {
             // Without entropy every nonce and id would repeat.
-            tracing::error!("the machine gives no entropy: getrandom failed; check the kernel's log");
+            tracing::error!(
+                fatal = true,
+                "the machine gives no entropy: getrandom failed; check the kernel's log"
+            );
             std::process::abort();
         }
     }
