@@ -268,6 +268,11 @@ impl SimDisk {
         self.shared.lock().read_latency = read;
     }
 
+    /// Where these bytes stand first in a file.
+    pub(crate) fn find(&self, path: &Path, bytes: &[u8]) -> Option<u64> {
+        self.shared.lock().image.find(path, bytes)
+    }
+
     /// Flips the bits of `mask` in a stored byte: bit rot. Says whether that byte exists.
     pub fn flip(&self, path: &Path, offset: u64, mask: u8) -> bool {
         let mut state = self.shared.lock();

@@ -236,6 +236,12 @@ impl Image {
         self.names.files().map(move |(path, inode)| (path.to_owned(), end(inode)))
     }
 
+    pub(super) fn find(&self, path: &Path, bytes: &[u8]) -> Option<u64> {
+        let pages = self.inodes.get(&self.file(path).ok()?)?.cache();
+        let written = pages.read(0, usize::try_from(pages.written()).ok()?);
+        written.windows(bytes.len()).position(|found| found == bytes).map(|at| at as u64)
+    }
+
     pub(super) fn flip(&mut self, path: &Path, offset: u64, mask: u8) -> bool {
         let Ok(inode) = self.file(path).and_then(|inode| self.inode(inode)) else { return false };
         inode.flip(offset, mask);

@@ -3,6 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
+use benteng_meta::ids::ChunkId;
+use benteng_meta::query;
+use benteng_objects::Node;
 use rand::RngExt;
 
 use crate::probes::Probes;
@@ -17,7 +20,7 @@ const LOG_FLIPS_MAX: u32 = 1;
 /// Flips in rows of the state at most: each makes the node build it anew.
 const ROW_FLIPS_MAX: u32 = 1;
 
-/// Flips in what nobody reads any more: most bytes are dead, and some of these must hit what is not.
+/// Flips anywhere in what nobody reads any more.
 const REST_FLIPS: u32 = 24;
 
 /// The rot of one node.
@@ -73,7 +76,7 @@ impl Rot {
     }
 }
 
-/// Flips bits all over the chunks of `node`; says how many.
+/// Flips bits all over the chunks of `node`, and one in a chunk that is in use.
 pub(super) fn at_rest(site: &Site, node: u64, probes: &Probes, rng: &mut SimRng) -> Option<String> {
     let (node, machine) = (site.node(node)?, site.machine(node)?);
     let segments = segments(&machine.disk, "/data/chunks");
@@ -87,7 +90,26 @@ pub(super) fn at_rest(site: &Site, node: u64, probes: &Probes, rng: &mut SimRng)
             machine.disk.flip(path, at, 1 << rng.random_range(0..8));
         }
     }
+    // Nearly all bytes are dead by now: by chance alone, a hundred seeds may hit none that is not.
+    if let Some((chunk, len)) = largest_named(&node) {
+        for (path, end) in &segments {
+            // Its id is in the tag of its record, just before its bytes.
+            let within = machine.disk.find(path, &chunk.to_bytes()).map(|tag| tag + u64::from(len) / 2);
+            if let Some(at) = within.filter(|at| at < end) {
+                machine.disk.flip(path, at, 1 << rng.random_range(0..8));
+            }
+        }
+    }
     Some(format!("{} {REST_FLIPS} times at rest", machine.name()))
+}
+
+/// Of the chunks on `node` that a live row names; with its bytes.
+fn largest_named(node: &Node) -> Option<(ChunkId, u32)> {
+    let view = node.group().local().ok()?;
+    let is_named =
+        |id: &ChunkId| matches!(query::names_attempt(&*view, id.blob, id.part, id.attempt), Ok(true));
+    let chunks = node.store().list(None, usize::MAX).ok()?.into_iter();
+    chunks.filter(|(id, _)| is_named(id)).map(|(id, chunk)| (id, chunk.len)).max_by_key(|(_, len)| *len)
 }
 
 /// Headers of segments are a page each: bytes rot, not files.
