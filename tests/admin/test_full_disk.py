@@ -3,6 +3,7 @@
 import os
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from botocore.exceptions import ClientError
@@ -40,7 +41,7 @@ def press(place, percent):
             stat = os.statvfs(place)
             free, total = stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize
             if free > total * 6 // 100:
-                os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, free - total * percent // 100)
+                os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, free - int(total * percent) // 100)
                 calm = 0
             calm += 1
             time.sleep(0.25)
@@ -119,3 +120,22 @@ def test_o6_full_disks_take_deletes_only_and_writes_return_by_themselves(binary,
         until("a large write", lambda: stored(client, "back-large", large))
         site.whole(3)
         assert site.nodes[leader].s3().get_object(Bucket="arsip", Key="one-full")["Body"].read() == large
+
+
+def test_o6_writes_return_once_small_objects_are_deleted(binary, tmp_path, disks):
+    """They lie in the state, whose tables only further writes used to merge."""
+    with Site(binary, tmp_path) as site:
+        node = site.found(disks["first"] / "data")
+        client, body = node.s3(), os.urandom(8192)
+        client.create_bucket(Bucket="arsip")
+        keys = [f"k{n}" for n in range(4000)]
+        with ThreadPoolExecutor(8) as pool:
+            assert all(pool.map(lambda key: stored(client, key, body), ["kept", *keys]))
+        press(disks["first"], 4.8)
+        until("the refusal", lambda: refused_as_full(client, "probe", body))
+        for first in range(0, len(keys), 1000):
+            done = client.delete_objects(Bucket="arsip", Delete={"Objects": [{"Key": key} for key in keys[first:][:1000]]})
+            assert len(done["Deleted"]) == 1000
+        until("a write", lambda: stored(client, "back", body))
+        until("its line in the log", lambda: "a merge for room has ended" in node.said())
+        assert client.get_object(Bucket="arsip", Key="kept")["Body"].read() == body

@@ -86,10 +86,16 @@ def prune(site, size):
     """Deletes from the front, as whoever keeps only the newest does."""
     listing = Listing(site, size, {"max-keys": "1000"})
     for _ in range((size - SIZES[0]) // 1000):
-        keys = b"".join(b"<Object>%s</Object>" % key for key in re.findall(rb"<Key>.+?</Key>", listing.page()))
-        status, _, body = listing.s3.request(listing.node, "POST", "", b"<Delete>%s</Delete>" % keys, "delete=")
-        if body.count(b"<Deleted>") != 1000:
-            raise SystemExit(f"objects are not deleted: {status} {body[:300]!r}")
+        delete(listing.s3, listing.node, re.findall(rb"<Key>.+?</Key>", listing.page()))
+
+
+def delete(s3, node, keys):
+    """`keys`: elements, as a listing has them."""
+    for first in range(0, len(keys), 1000):
+        some = [b"<Object>%s</Object>" % key for key in keys[first:first + 1000]]
+        status, _, body = s3.request(node, "POST", "", b"<Delete>%s</Delete>" % b"".join(some), "delete=")
+        if body.count(b"<Deleted>") != len(some):
+            raise SystemExit(f"objects are not deleted behind the first {first}: {status} {body[:300]!r}")
 
 
 def after_deletes(small, large, size):

@@ -21,7 +21,7 @@ use crate::types::{Applied, Entry, EntryPayload, LogId, SnapshotMeta, StoredMemb
 const BATCH_ENTRIES: usize = 512;
 /// Bytes of entries applied as one batch: a larger write would hold readers up.
 const BATCH_BYTES: usize = 2 << 20;
-/// A transaction of this size takes no further entry: a DELETE of a few bytes moves thousands of rows.
+/// A transaction of this size takes no further entry: a DELETE of a few bytes reads and moves thousands of rows.
 const TX_BYTES: usize = 8 << 20;
 /// Nor one that reads so many rows ahead: they are read again if it ends before their entries.
 const AHEAD_ROWS: usize = 4096;

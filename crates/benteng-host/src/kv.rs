@@ -133,7 +133,7 @@ pub trait Kv: KvView {
 
     /// Reads what is stored again, behind the mark `after` of an earlier call, from the device rather than from a cache, and holds it
     /// against its checksums until about `budget` bytes are read (I4). What is not durable yet need not be read.
-    /// A file that was begun is read to its end. What is written after a pass has begun may be left to the next.
+    /// What is written after a pass has begun may be left to the next.
     ///
     /// Errors: damage is `InvalidData`; anything else says nothing about the bytes.
     fn verify(&self, after: Option<Bytes>, budget: u64) -> Fut<Result<Verified>>;

@@ -19,11 +19,25 @@ pub struct Tx<'a> {
     base: &'a dyn KvView,
     changes: BTreeMap<Bytes, Option<Bytes>>,
     /// What was read of the base: the commands of a batch ask for the same rows of site, bucket and gateway.
-    seen: Mutex<HashMap<Bytes, Option<Bytes>>>,
+    seen: Mutex<Seen>,
     /// A placement was written since [`Tx::placements_changed`] was asked.
     placements_changed: bool,
     /// Bytes of all changes, of those that were overwritten too.
     written: usize,
+}
+
+/// Rows of the base, and the memory that they hold.
+#[derive(Default)]
+struct Seen {
+    rows: HashMap<Bytes, Option<Bytes>>,
+    bytes: usize,
+}
+
+impl Seen {
+    fn keep(&mut self, key: Bytes, row: Option<Bytes>) {
+        self.bytes += ROW_BYTES + row.as_ref().map_or(0, Bytes::len);
+        self.rows.insert(key, row);
+    }
 }
 
 impl<'a> Tx<'a> {
@@ -52,18 +66,20 @@ impl<'a> Tx<'a> {
     /// Asks the base for rows that will be read, all at once: one by one takes twice as long.
     pub fn read_ahead(&self, keys: Vec<Bytes>) -> Result<()> {
         let rows = self.base.get_many(&keys)?;
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).extend(keys.into_iter().zip(rows));
+        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.rows.reserve(keys.len());
+        keys.into_iter().zip(rows).for_each(|(key, row)| seen.keep(key, row));
         Ok(())
     }
 
     /// The row at `key` before this transaction; the base is asked once.
     fn base_row(&self, key: &[u8]) -> benteng_host::Result<Option<Bytes>> {
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(row) = seen.get(key) {
+        if let Some(row) = seen.rows.get(key) {
             return Ok(row.clone());
         }
         let row = self.base.get(key)?;
-        seen.insert(Bytes::copy_from_slice(key), row.clone());
+        seen.keep(Bytes::copy_from_slice(key), row.clone());
         Ok(row)
     }
 
@@ -90,7 +106,7 @@ impl<'a> Tx<'a> {
 
     /// About how much memory it holds. Not for commands: it depends on where a replica began its batch (I6).
     pub fn bytes(&self) -> usize {
-        self.written + ROW_BYTES * self.seen.lock().unwrap_or_else(PoisonError::into_inner).len()
+        self.written + self.seen.lock().unwrap_or_else(PoisonError::into_inner).bytes
     }
 
     /// Removes a row and returns it.

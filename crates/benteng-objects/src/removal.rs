@@ -268,7 +268,7 @@ pub(crate) fn waiting(
 }
 
 /// The first blob of `after..=upto` that must stay. Death times grow with the sequence, so it is sought in strides that
-/// double: each row holds a small object's body, and requests wait while it is read.
+/// double: there may be millions, and requests wait while they are read.
 fn oldest_unripe_blob(
     view: &dyn KvView,
     after: StateSeq,

@@ -8,6 +8,7 @@ mod detours; // merges where scans work in vain
 mod free; // merged tables: a last reading, and their room given back at a pace
 mod manifest; // the list of tables, checked before RocksDB trusts it
 mod pace; // merges as slow as keeps up
+mod reclaim; // merges for room, on a full device
 mod scan; // walks through a range of keys
 mod settings; // how RocksDB is set, and why
 mod succession; // what becomes of a damaged store
@@ -44,11 +45,12 @@ const SMALL_OPS: usize = 256;
 /// An open store. Dropping it writes what is queued, joins its threads and closes the
 /// database; snapshots keep the database (and its lock) open until they are dropped.
 pub struct RocksKv {
-    // In this order: the writer hands flushes to the flusher, and after the merger nothing is flushed.
+    // In this order: the writer hands flushes to the flusher, and after the merger nothing is flushed or merged.
     writer: Pool,
     flusher: Pool,
     verifier: Pool,
     _merger: Option<Merger>,
+    _reclaiming: Option<Chore>,
     _chores: [Chore; 2],
     detours: Arc<Detours>,
     db: Arc<DB>,
@@ -87,11 +89,14 @@ impl RocksKv {
         let detours = Arc::<Detours>::default();
         let merger =
             (!was_damaged).then(|| detours.clone().follow(db.clone())).transpose().map_err(no_thread)?;
+        let reclaim = || reclaim::follow(db.clone(), detours.clone(), options.write_buffer_bytes as u64);
+        let reclaiming = (!was_damaged).then(reclaim).transpose().map_err(no_thread)?;
         Ok(Arc::new(RocksKv {
             writer: Pool::start("benteng-kv-write", 1, QUEUED_WRITES),
             flusher: Pool::start("benteng-kv-flush", 1, QUEUED_FLUSHES),
             verifier: Pool::start("benteng-kv-verify", 1, QUEUED_FLUSHES),
             _merger: merger,
+            _reclaiming: reclaiming,
             _chores: [freeing, pacing],
             detours,
             db,
@@ -209,13 +214,8 @@ impl Kv for RocksKv {
         let (queue, object, db) = (self.verifier.queue().clone(), self.object.clone(), self.db.clone());
         let (held, detours) = (self.held.clone(), self.detours.clone());
         Box::pin(async move {
-            let read = move || {
-                let done = verify::read_again(&db, after.as_deref(), budget).map_err(|e| detours.heed(e))?;
-                if done.next.is_none() {
-                    held.catch_up()?;
-                }
-                Ok(done)
-            };
+            let read =
+                move || verify::read_again(&db, &held, after.as_deref(), budget).map_err(|e| detours.heed(e));
             queue.run(Pace::Slow, read).await.map_err(|e| Error::new("verify store", object, e))
         })
     }

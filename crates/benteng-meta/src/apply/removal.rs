@@ -18,15 +18,17 @@ pub fn chunks_of(size: u64) -> u32 {
     u32::try_from(size.div_ceil(CHUNK_BYTES)).unwrap_or(u32::MAX)
 }
 
-/// Moves the blob row and its part rows to the dead: older readers still need them (O4).
+/// Moves the blob row and its part rows to the dead: older readers still need their chunks (O4).
 pub(super) fn bury_blob(tx: &mut Tx<'_>, blob: BlobId, now: Now) -> Result<()> {
-    let Some(row) = tx.take::<BlobRow>(key::blob(blob))? else { return Ok(()) };
-    if let Body::Single(part) = &row.body {
-        bury_part(tx, blob, PartNumber(1), part.clone(), now)?;
-    }
-    if let Body::Multipart(_) = &row.body {
-        let parts = upload::parts_of(tx, blob)?;
-        bury_parts(tx, blob, parts, now)?;
+    let Some(mut row) = tx.take::<BlobRow>(key::blob(blob))? else { return Ok(()) };
+    match &mut row.body {
+        // Each reader has it in its own view (decision 0050).
+        Body::Inline(sealed) => sealed.clear(),
+        Body::Single(part) => bury_part(tx, blob, PartNumber(1), part.clone(), now)?,
+        Body::Multipart(_) => {
+            let parts = upload::parts_of(tx, blob)?;
+            bury_parts(tx, blob, parts, now)?;
+        }
     }
     tx.put(key::dead_blob(now.seq, blob), &DeadBlobRow { blob: row, at: now.at });
     Ok(())

@@ -265,7 +265,7 @@ impl Versioned for CompletedRow {
 /// A blob that nothing names since the sequence in its key; readers of older states still use it (O4).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeadBlobRow {
-    /// The row as it was.
+    /// The row as it was, but that an inline body is empty. Earlier releases keep that: no command may depend on it (I6).
     pub blob: BlobRow,
     /// When it died.
     pub at: SiteTime,

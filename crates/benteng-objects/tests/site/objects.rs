@@ -2,12 +2,15 @@
 
 use benteng_chunks::{ChunkHeader, NewChunk};
 use benteng_meta::ids::{BlobId, ChunkId, NodeId};
-use benteng_meta::query::Listed;
+use benteng_meta::key::Table;
+use benteng_meta::query::{self, Listed};
 use benteng_meta::{
-    Checksum, ChecksumKind, Condition, DeleteKey, Described, Match, Rejection, SystemHeaders,
+    Body, Checksum, ChecksumKind, Condition, DeadBlobRow, DeleteKey, Described, Match, Rejection,
+    SystemHeaders,
 };
 use benteng_objects::*;
 use bytes::Bytes;
+use futures::TryStreamExt;
 
 use crate::harness::*;
 
@@ -297,4 +300,25 @@ async fn o1_an_orphan_goes_though_more_dead_chunks_wait_before_it_than_a_sweep_k
     let store = site.node(1).store();
     until("the removal of the orphan", async || store.stat(id).unwrap().is_none()).await;
     assert_eq!(store.list(None, 1000).unwrap().len(), DEAD + 1, "O4: the dead wait their time");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn o4_a_small_body_is_not_written_again_when_it_dies_and_an_older_reader_still_has_it() {
+    let site = Site::of(1).await;
+    let objects = &site.all()[0];
+    let (bucket, bytes) = (objects.create_bucket("data", "ani").await.unwrap(), block(1, 8000));
+    for key in ["deleted", "replaced"] {
+        put(objects, &bucket, key, &bytes).await.unwrap();
+    }
+    let before = objects.snapshot().await.unwrap();
+    objects.delete(&bucket, vec![DeleteKey { key: "deleted".into(), if_match: None }]).await.unwrap();
+    put(objects, &bucket, "replaced", &block(2, 10)).await.unwrap();
+    let after = objects.snapshot().await.unwrap();
+    let dead = query::all::<DeadBlobRow>(after.rows(), Table::DeadBlob).unwrap();
+    let bodies: Vec<Body> = dead.into_iter().map(|(_, row)| row.blob.body).collect();
+    assert_eq!(bodies, vec![Body::Inline(Bytes::new()); 2]);
+    for key in ["deleted", "replaced"] {
+        let body = before.file(&bucket, key).unwrap().read(0..8000).await.unwrap();
+        assert_eq!(body.try_collect::<Vec<Bytes>>().await.unwrap().concat(), bytes);
+    }
 }

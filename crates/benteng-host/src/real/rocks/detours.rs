@@ -91,11 +91,16 @@ impl Detours {
         ranges.push(range);
     }
 
-    /// Passes on the error of a read. After damage nothing is merged for scans: a merge that meets it fails all writes,
+    /// Passes on the error of a read. After damage no merge is asked for: a merge that meets it fails all writes,
     /// and a node without peers goes on around a damaged block (decision 0028).
     pub(super) fn heed(&self, e: io::Error) -> io::Error {
         self.damaged.fetch_or(e.kind() == io::ErrorKind::InvalidData, Ordering::Relaxed);
         e
+    }
+
+    /// Whether [`Detours::heed`] was told of damage.
+    pub(super) fn met_damage(&self) -> bool {
+        self.damaged.load(Ordering::Relaxed)
     }
 
     /// Merges in `db` what pays. Errors: the machine gives no thread.
@@ -115,7 +120,7 @@ impl Detours {
         let count = |name: &properties::PropName| db.property_int_value(name).map_err(io_error);
         self.flushed.store(count(&properties::num_files_at_level(0))?.unwrap_or(0), Ordering::Relaxed);
         let fresh = self.take_fresh();
-        let is_wanted = !fresh.is_empty() && !self.damaged.load(Ordering::Relaxed);
+        let is_wanted = !fresh.is_empty() && !self.met_damage();
         if !is_wanted || count(properties::NUM_RUNNING_COMPACTIONS)? != Some(0) {
             return Ok(LOOK_EVERY);
         }

@@ -27,8 +27,11 @@ const WAITING_MAX: usize = 256;
 pub(super) const AMPLE_PART: u64 = 10;
 /// Between two looks at the store's directory.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How many times as long as it took to read and free a table nothing is done after it, and how long at most: a device
-/// that is slow at it must still keep up with the merges.
+/// Bytes that a turn reads, while fewer tables wait than a merge or two leave; else it reads a whole one.
+const PIECE: u64 = 2_000_000;
+const WAITING_FEW: usize = 32;
+/// How many times as long as a turn took nothing is done after it, and how long at most: a slow device must still keep up
+/// with the merges.
 const REST: u32 = 9;
 const REST_MAX: Duration = Duration::from_millis(100);
 
@@ -42,6 +45,8 @@ pub(super) struct Held {
 #[derive(Default)]
 struct Reading {
     direct: Direct,
+    /// The table that was read in part, and how far.
+    begun: Option<(u64, u64)>,
     /// Merged tables that were damaged, since the store was opened.
     damaged: u64,
 }
@@ -66,23 +71,24 @@ impl Held {
         }
     }
 
-    /// Reads and frees all that has been merged by now: a scrub ends behind them.
-    pub(super) fn catch_up(&self) -> io::Result<()> {
+    /// Goes on with the oldest merged table whose number is `below` that, for about `budget` bytes. Returns how many it has
+    /// read; `None`: no such table waits.
+    pub(super) fn catch_up(&self, below: u64, budget: u64) -> io::Result<Option<u64>> {
         let mut reading = self.reading();
         let merged = self.merged()?;
-        merged
-            .iter()
-            .rev()
-            .enumerate()
-            .rev()
-            .try_for_each(|(behind, number)| self.free(&mut reading, *number, behind).map(drop))
+        let oldest = merged.split_first().filter(|(oldest, _)| **oldest < below);
+        oldest.map(|(oldest, behind)| self.advance(&mut reading, *oldest, behind.len(), budget)).transpose()
     }
 
-    /// Frees the oldest merged table. Returns the pause before the next turn.
+    /// Goes on with the oldest merged table. Returns the pause before the next turn.
     fn turn(&self) -> Duration {
-        let mut reading = self.reading();
+        let (mut reading, began) = (self.reading(), Instant::now());
         let freed = self.merged().and_then(|merged| match merged.split_first() {
-            Some((oldest, behind)) => self.free(&mut reading, *oldest, behind.len()),
+            Some((oldest, behind)) => {
+                let budget = if behind.len() < WAITING_FEW { PIECE } else { u64::MAX };
+                let read = self.advance(&mut reading, *oldest, behind.len(), budget)?;
+                Ok(if read == 0 { Duration::ZERO } else { (began.elapsed() * REST).min(REST_MAX) })
+            }
             None => Ok(LOOK_EVERY),
         });
         freed.unwrap_or_else(|error| {
@@ -91,16 +97,21 @@ impl Held {
         })
     }
 
-    /// Frees a merged table `behind` which so many wait. Returns the rest that is due.
-    fn free(&self, reading: &mut Reading, number: u64, behind: usize) -> io::Result<Duration> {
-        let (path, began) = (self.path(number, HELD), Instant::now());
+    /// Reads on in a merged table `behind` which so many wait, and frees it at its end. Returns the bytes that it has passed.
+    fn advance(&self, reading: &mut Reading, number: u64, behind: usize, budget: u64) -> io::Result<u64> {
+        let path = self.path(number, HELD);
+        let from = reading.begun.take().filter(|(begun, _)| *begun == number).map_or(0, |(_, at)| at);
         let device = statvfs(&self.dir)?;
         if behind >= WAITING_MAX || device.blocks_available() <= device.blocks() / AMPLE_PART {
             metrics::counter!("benteng_kv_merged_unread_total").increment(1);
-            return fs::remove_file(path).map(|()| Duration::ZERO);
+            return fs::remove_file(path).map(|()| 0);
         }
-        match File::open(&path).and_then(|file| table::check(&file, &reading.direct)) {
-            Ok(()) => {}
+        match File::open(&path).and_then(|file| table::check(&file, &reading.direct, from, budget)) {
+            Ok(Some(to)) => {
+                reading.begun = Some((number, to));
+                return Ok(to - from);
+            }
+            Ok(None) => {}
             Err(error)
                 if error.kind() == io::ErrorKind::InvalidData || verify::is_lost(&error.to_string()) =>
             {
@@ -116,8 +127,9 @@ impl Held {
                 tracing::warn!(file = %path.display(), %error, "a merged table goes without a last reading");
             }
         }
+        let len = fs::metadata(&path).map_or(0, |file| file.len());
         fs::remove_file(path)?;
-        Ok((began.elapsed() * REST).min(REST_MAX))
+        Ok(len.saturating_sub(from))
     }
 
     fn link(&self, db: &DB) -> io::Result<()> {
@@ -215,8 +227,35 @@ mod tests {
         let dir = tempfile::tempdir().expect("tests have a temporary directory");
         let held = rubbish(dir.path(), 1 + WAITING_MAX + 10);
         assert_eq!(held.turn(), Duration::ZERO);
-        held.catch_up().expect("frees");
+        while held.catch_up(u64::MAX, 1).expect("frees").is_some() {}
         assert_eq!((held.merged().expect("lists"), held.reading().damaged), (vec![], WAITING_MAX as u64));
+    }
+
+    #[test]
+    fn a_scrub_does_not_wait_for_tables_that_are_newer_than_its_pass() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let held = rubbish(dir.path(), 4);
+        while held.catch_up(3, 1).expect("frees").is_some() {}
+        assert_eq!(held.merged().expect("lists"), [3]);
+    }
+
+    #[tokio::test]
+    async fn i4_a_large_table_takes_several_turns_unless_many_wait_and_damage_near_its_end_is_found() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+        let ops = (0..100_u8).map(|n| Op::Put(vec![n].into(), vec![7; 100_000].into())).collect();
+        store.write(Batch { ops }).await.expect("writes");
+        store.flush().await.expect("flushes");
+        let table = store.held.list().expect("lists").0.pop_first().expect("there is a table");
+        let mut bytes = fs::read(store.held.path(table, OWN)).expect("reads");
+        bytes[9_950_000] ^= 1;
+        for (behind, turns) in [(0, 5), (WAITING_FEW, 1)] {
+            let dir = tempfile::tempdir().expect("tests have a temporary directory");
+            let held = rubbish(dir.path(), 2 + behind);
+            fs::write(held.path(1, HELD), &bytes).expect("writes");
+            let is_gone = |_: &u32| held.turn() <= REST_MAX && !held.path(1, HELD).exists();
+            assert_eq!(((1..100).find(is_gone), held.reading().damaged), (Some(turns), 1));
+        }
     }
 
     /// Found by `tools/nemesis singles`, seeds 1 and 2: damaged tables went without a word.

@@ -23,15 +23,23 @@ const PRIME: u32 = 0x6b90_83d9;
 const RESTARTS: u32 = (1 << 28) - 1;
 /// Bytes that are read at once, unless one block has more.
 const STRETCH: u64 = 1 << 20;
+/// Calls that a table takes at most: each reads its index anew.
+const CALLS_MAX: u64 = 16;
 
-/// Reads a finished table from the device. Errors: damage is `InvalidData`; the device's own.
-pub(super) fn check(file: &File, direct: &Direct) -> io::Result<()> {
+/// Reads about `budget` bytes of a finished table from the device, `from` its beginning or where a call has left off.
+/// Returns where to go on, unless that was its end.
+///
+/// Errors: damage is `InvalidData`; the device's own.
+pub(super) fn check(file: &File, direct: &Direct, from: u64, budget: u64) -> io::Result<Option<u64>> {
     let mut table = Table { file, direct, context: 0 };
     let end = file.metadata()?.len().checked_sub(FOOTER).ok_or_else(|| damaged("it has no footer", 0))?;
     let mut blocks = table.blocks(end)?;
     blocks.sort_unstable_by_key(|block| block.start);
-    let (mut at, mut left) = (0, &blocks[..]);
+    let (mut at, mut left) = (from, &blocks[blocks.partition_point(|block| block.start < from)..]);
     while let Some(first) = left.first() {
+        if at - from >= budget.max(end.div_ceil(CALLS_MAX)) {
+            return Ok(Some(at));
+        }
         let fit = left.partition_point(|block| block.end.saturating_sub(first.start) <= STRETCH);
         let (stretch, rest) = left.split_at(fit.max(1));
         let bytes = table.read(at..stretch.last().unwrap_or(first).end)?;
@@ -43,7 +51,7 @@ pub(super) fn check(file: &File, direct: &Direct) -> io::Result<()> {
         }
         left = rest;
     }
-    if at == end { Ok(()) } else { Err(damaged("no block begins", at)) }
+    if at == end { Ok(None) } else { Err(damaged("no block begins", at)) }
 }
 
 fn damaged(why: &str, at: u64) -> io::Error {
@@ -201,6 +209,15 @@ mod tests {
         File::options().read(true).write(true).open(path).expect("opens")
     }
 
+    /// Checks all of a table in the smallest pieces. Returns how many they were.
+    fn check(file: &File, direct: &Direct) -> io::Result<u64> {
+        let (mut next, mut calls) = (Some(0), 0);
+        while let Some(from) = next {
+            (next, calls) = (super::check(file, direct, from, 0)?, calls + 1);
+        }
+        Ok(calls)
+    }
+
     fn rows(count: usize, len: usize) -> Vec<Op> {
         (0..count).map(|n| Op::Put(format!("row {n:09}").into(), vec![n as u8; len].into())).collect()
     }
@@ -241,6 +258,14 @@ mod tests {
                 assert_eq!(check(&file, &direct).map_err(|e| e.kind()), Err(io::ErrorKind::InvalidData));
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_large_table_is_read_in_pieces_but_not_in_many() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let file = table(dir.path(), rows(300, 100_000)).await;
+        let calls = check(&file, &Direct::default()).expect("it is sound");
+        assert!((CALLS_MAX / 2..=CALLS_MAX).contains(&calls), "{calls}");
     }
 
     #[test]

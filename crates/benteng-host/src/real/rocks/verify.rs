@@ -10,11 +10,11 @@ use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
-use bytes::Buf;
+use bytes::{Buf, Bytes};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use rocksdb::DB;
 
-use super::free::{OWN, listed, path_of};
+use super::free::{Held, OWN, listed, path_of};
 use super::manifest::{self, CURRENT, End};
 use super::table;
 use crate::Verified;
@@ -27,34 +27,66 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// A file that does not come back, and a sector that does not: RocksDB gives errno as text alone.
 const LOST: [&str; 3] = ["No such file", "Input/output error", "No data available"];
 
-/// Reads whole tables from where a call has left off, until `budget` bytes. Errors: damage is `InvalidData`.
-pub(super) fn read_again(db: &DB, after: Option<&[u8]>, budget: u64) -> io::Result<Verified> {
+/// What a pass has still to read.
+struct Left {
+    /// By their numbers.
+    tables: Range<u64>,
+    /// The first of them from this byte on.
+    from: u64,
+    /// Bytes of merged tables that it has read behind them: each mark is greater than the last.
+    merged: u64,
+}
+
+impl Left {
+    fn of(mut mark: &[u8]) -> Option<Left> {
+        let mut next = || mark.try_get_u64().ok();
+        Some(Left { tables: next()?..next()?, from: next()?, merged: next()? })
+    }
+
+    fn mark(&self) -> Bytes {
+        [self.tables.start, self.tables.end, self.from, self.merged].map(u64::to_be_bytes).concat().into()
+    }
+}
+
+/// Reads about `budget` bytes from where a call has left off. A pass ends behind the last readings of its merged tables.
+///
+/// Errors: damage is `InvalidData`.
+pub(super) fn read_again(db: &DB, held: &Held, after: Option<&[u8]>, budget: u64) -> io::Result<Verified> {
     let tables = listed(db)?;
-    let left = match after.and_then(left_by) {
+    let mut left = match after.and_then(Left::of) {
         Some(left) => left,
         None => {
             insist(|| read_list(db.path()))?;
-            0..tables.keys().next_back().map_or(0, |newest| newest + 1)
+            Left { tables: 0..tables.keys().next_back().map_or(0, |newest| newest + 1), from: 0, merged: 0 }
         }
     };
-    read_tables(db, &tables, left, budget)
+    let budget = budget.max(1);
+    let mut bytes = read_tables(db, &tables, &mut left, budget)?;
+    while bytes < budget {
+        match held.catch_up(left.tables.end, budget - bytes)? {
+            Some(read) => (bytes, left.merged) = (bytes + read, left.merged + read),
+            None => return Ok(Verified { bytes, next: None }),
+        }
+    }
+    Ok(Verified { bytes, next: Some(left.mark()) })
 }
 
-/// The numbers of the tables that a pass has still to read.
-fn left_by(mut mark: &[u8]) -> Option<Range<u64>> {
-    Some(mark.try_get_u64().ok()?..mark.try_get_u64().ok()?)
-}
-
-fn read_tables(db: &DB, tables: &BTreeMap<u64, u64>, left: Range<u64>, budget: u64) -> io::Result<Verified> {
-    let (mut done, direct) = (Verified::default(), Direct::default());
-    for (&number, &len) in tables.iter().filter(|(number, _)| left.contains(number)) {
-        done.bytes += insist(|| read_table(db, number, len, &direct))?;
-        if done.bytes >= budget {
-            done.next = Some([number + 1, left.end].map(u64::to_be_bytes).concat().into());
+/// Returns the bytes that it has read: fewer than `budget` only if nothing is left.
+fn read_tables(db: &DB, tables: &BTreeMap<u64, u64>, left: &mut Left, budget: u64) -> io::Result<u64> {
+    let (mut bytes, direct, wanted) = (0, Direct::default(), left.tables.clone());
+    for (&number, &len) in tables.iter().filter(|(number, _)| wanted.contains(number)) {
+        // The one that was begun may have been merged.
+        let from = if number == left.tables.start { left.from } else { 0 };
+        let Some(to) = insist(|| read_table(db, number, from..len, budget - bytes, &direct))? else {
+            continue;
+        };
+        bytes += to - from;
+        (left.tables.start, left.from) = if to < len { (number, to) } else { (number + 1, 0) };
+        if bytes >= budget {
             break;
         }
     }
-    Ok(done)
+    Ok(bytes)
 }
 
 fn insist<T>(read: impl Fn() -> io::Result<T>) -> io::Result<T> {
@@ -72,18 +104,24 @@ fn read_list(dir: &Path) -> io::Result<()> {
     manifest::check(dir, End::Whole)
 }
 
-/// Returns its bytes; none if it was merged meanwhile.
-fn read_table(db: &DB, number: u64, len: u64, direct: &Direct) -> io::Result<u64> {
-    let path = path_of(db.path(), number, OWN);
-    let read = File::open(&path).and_then(|file| table::check(&file, direct).and_then(|()| file.metadata()));
-    match read {
-        Ok(file) if file.len() == len => Ok(len),
-        Ok(file) => {
+/// Reads about `budget` bytes of the `rest` of a table. Returns how far it came, unless that was merged meanwhile.
+fn read_table(
+    db: &DB,
+    number: u64,
+    rest: Range<u64>,
+    budget: u64,
+    direct: &Direct,
+) -> io::Result<Option<u64>> {
+    let (path, len) = (path_of(db.path(), number, OWN), rest.end);
+    let check = |file: File| Ok((table::check(&file, direct, rest.start, budget)?, file.metadata()?));
+    match File::open(&path).and_then(check) {
+        Ok((next, file)) if file.len() == len => Ok(Some(next.unwrap_or(len))),
+        Ok((_, file)) => {
             let why =
                 format!("table {} has {} bytes, and was written with {len}", path.display(), file.len());
             Err(io::Error::new(io::ErrorKind::InvalidData, why))
         }
-        Err(e) if e.kind() == io::ErrorKind::NotFound && !listed(db)?.contains_key(&number) => Ok(0),
+        Err(e) if e.kind() == io::ErrorKind::NotFound && !listed(db)?.contains_key(&number) => Ok(None),
         Err(e) => {
             let kind = if is_lost(&e.to_string()) { io::ErrorKind::InvalidData } else { e.kind() };
             Err(io::Error::new(kind, format!("table {}: {e}", path.display())))

@@ -50,7 +50,7 @@ fn assert_all_found(dir: &Path, named: &str, step: usize) {
         read_list(dir)?;
         listed(&store.db)?
             .into_iter()
-            .try_for_each(|(number, len)| read_table(&store.db, number, len, &direct).map(drop))
+            .try_for_each(|(number, len)| read_table(&store.db, number, 0..len, u64::MAX, &direct).map(drop))
     };
     for path in files(dir, named) {
         for bit in (0..8 * fs::metadata(&path).expect("is there").len()).step_by(step) {
@@ -146,7 +146,8 @@ async fn i4_a_table_that_is_gone_is_damage_unless_it_was_merged() {
         // RocksDB may have been faster.
         let _ = fs::remove_file(table);
     }
-    assert_eq!(read_tables(&store.db, &before, 0..u64::MAX, u64::MAX).expect("they were merged").bytes, 0);
+    let mut all = Left { tables: 0..u64::MAX, from: 0, merged: 0 };
+    assert_eq!(read_tables(&store.db, &before, &mut all, u64::MAX).expect("they were merged"), 0);
     let lost = store.verify(None, u64::MAX).await.expect_err("what they became is gone");
     assert_eq!(lost.source.kind(), io::ErrorKind::InvalidData);
 }
@@ -164,6 +165,26 @@ async fn i4_a_pass_ends_though_tables_come_as_fast_as_it_reads() {
         store.flush().await.expect("flushes");
     }
     assert_eq!((read, after), (whole, None));
+}
+
+#[tokio::test]
+async fn i4_a_pass_stops_within_a_table_and_reads_each_byte_once() {
+    let dir = store(2 << 20).await;
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let mut steps = vec![store.verify(None, 1).await.expect("it is sound")];
+    while let Some(after) = steps.last().and_then(|step| step.next.clone()) {
+        steps.push(store.verify(Some(after), 1).await.expect("it is sound"));
+    }
+    assert!(steps.iter().all(|step| step.bytes < 3 << 20), "{steps:?}");
+    assert_eq!(steps.iter().map(|step| step.bytes).sum::<u64>(), store.file_bytes());
+}
+
+#[tokio::test]
+async fn i4_behind_a_table_that_went_while_it_was_read_the_next_is_read_whole() {
+    let dir = store(9).await;
+    let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
+    let within = Left { tables: 0..u64::MAX, from: 500, merged: 0 }.mark();
+    assert_eq!(store.verify(Some(within), u64::MAX).await.expect("it is sound").bytes, store.file_bytes());
 }
 
 #[tokio::test]
