@@ -86,7 +86,10 @@ def prune(site, size):
     """Deletes from the front, as whoever keeps only the newest does."""
     listing = Listing(site, size, {"max-keys": "1000"})
     for _ in range((size - SIZES[0]) // 1000):
-        delete(listing.s3, listing.node, re.findall(rb"<Key>.+?</Key>", listing.page()))
+        keys = re.findall(rb"<Key>.+?</Key>", listing.page())
+        if len(keys) != 1000:
+            raise SystemExit(f"a page has {len(keys)} keys, not 1,000")
+        delete(listing.s3, listing.node, keys)
 
 
 def delete(s3, node, keys):
