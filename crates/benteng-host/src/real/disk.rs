@@ -157,14 +157,15 @@ impl Disk for RealDisk {
     }
 
     fn space(&self, path: &Path) -> Fut<Result<Space>> {
-        self.run("ask the free space of", path, |path| {
-            let s = statvfs(path)?;
-            Ok(Space {
-                total: s.blocks().saturating_mul(s.fragment_size()),
-                free: s.blocks_available().saturating_mul(s.fragment_size()),
-            })
-        })
+        self.run("ask the free space of", path, space)
     }
+}
+
+/// Room on the device that holds `path`.
+pub(super) fn space(path: &Path) -> io::Result<Space> {
+    let device = statvfs(path)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(device.fragment_size());
+    Ok(Space { total: bytes(device.blocks()), free: bytes(device.blocks_available()) })
 }
 
 fn sync_dir(dir: &Path) -> io::Result<()> {

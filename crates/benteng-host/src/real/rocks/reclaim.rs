@@ -7,13 +7,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use nix::sys::statvfs::statvfs;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile, properties};
 
 use super::chore::Chore;
 use super::detours::Detours;
 use super::io_error;
 use crate::Space;
+use crate::real::disk;
 
 /// A device is full unless this part of it is free: a little more than the 6 % at which writes return.
 const FULL_PART: u64 = 16;
@@ -34,11 +34,7 @@ const SAY_EVERY: Duration = Duration::from_secs(30);
 /// Errors: the machine gives no thread.
 pub(super) fn follow(db: Arc<DB>, detours: Arc<Detours>, memtables: u64) -> io::Result<Chore> {
     Chore::start("benteng-kv-room", move || {
-        let turned = statvfs(db.path()).map_err(io::Error::from).and_then(|device| {
-            let bytes = |blocks: u64| blocks.saturating_mul(device.fragment_size());
-            let space = Space { free: bytes(device.blocks_available()), total: bytes(device.blocks()) };
-            turn(&db, &detours, space, memtables)
-        });
+        let turned = disk::space(db.path()).and_then(|space| turn(&db, &detours, space, memtables));
         turned.unwrap_or_else(|error| {
             tracing::debug!(store = %db.path().display(), %error, "nothing is merged for room now");
             LOOK_EVERY
