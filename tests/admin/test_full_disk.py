@@ -32,15 +32,15 @@ def disks(tmp_path):
         subprocess.run(["umount", "-l", str(place)], check=False)
 
 
-def press(place, percent):
+def press(place, percent, above=6):
     """Takes room until only `percent` of the device is free, and takes what the node gives back of its own, too: a segment
-    that it was preparing is more than the rest. Above 6 % a disk is not full."""
+    that it was preparing is more than the rest. It takes again whenever more than `above` percent are free."""
     calm = 0
     with open(place / "filler", "ab") as file:
         while calm < 4:
             stat = os.statvfs(place)
             free, total = stat.f_bavail * stat.f_frsize, stat.f_blocks * stat.f_frsize
-            if free > total * 6 // 100:
+            if free > total * above / 100:
                 os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, free - int(total * percent) // 100)
                 calm = 0
             calm += 1
@@ -131,8 +131,13 @@ def test_o6_writes_return_once_small_objects_are_deleted(binary, tmp_path, disks
         keys = [f"k{n}" for n in range(4000)]
         with ThreadPoolExecutor(8) as pool:
             assert all(pool.map(lambda key: stored(client, key, body), ["kept", *keys]))
-        press(disks["first"], 4.8)
-        until("the refusal", lambda: refused_as_full(client, "probe", body))
+
+        def is_full():
+            # A merge that was under way gives room back.
+            press(disks["first"], 4.8, above=4.9)
+            return refused_as_full(client, "probe", body)
+
+        until("the refusal", is_full)
         for first in range(0, len(keys), 1000):
             done = client.delete_objects(Bucket="arsip", Delete={"Objects": [{"Key": key} for key in keys[first:][:1000]]})
             assert len(done["Deleted"]) == 1000

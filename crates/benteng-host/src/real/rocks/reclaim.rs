@@ -47,6 +47,7 @@ fn turn(db: &DB, detours: &Detours, space: Space, memtables: u64) -> io::Result<
     if space.free > space.total / FULL_PART || detours.met_damage() {
         return Ok(LOOK_EVERY);
     }
+    remove_obsolete(db).map_err(io_error)?;
     let count = |name| db.property_int_value(name).map(Option::unwrap_or_default).map_err(io_error);
     let tables = db.live_files().map_err(io_error)?;
     let flushed = tables.iter().filter(|table| table.level < LAST_LEVEL).map(|table| table.num_deletions);
@@ -74,6 +75,16 @@ fn turn(db: &DB, detours: &Detours, space: Space, memtables: u64) -> io::Result<
     Ok(took.max(LOOK_EVERY))
 }
 
+/// Tables that a lookup was reading when their merge ended stay until the next flush or merge, and none may come.
+fn remove_obsolete(db: &DB) -> Result<(), rocksdb::Error> {
+    if db.property_int_value("rocksdb.obsolete-sst-files-size")? != Some(0) {
+        // The only way to make it look for them.
+        db.disable_file_deletions()?;
+        db.enable_file_deletions()?;
+    }
+    Ok(())
+}
+
 fn bytes_down_to(tables: &[LiveFile], level: i32) -> u64 {
     tables.iter().filter(|table| table.level <= level).map(|table| table.size as u64).sum()
 }
@@ -87,6 +98,7 @@ fn largest_step(tables: &[LiveFile]) -> u64 {
 #[cfg(test)]
 mod tests {
     use std::path::Path;
+    use std::sync::Barrier;
 
     use bytes::Bytes;
 
@@ -144,6 +156,42 @@ mod tests {
             store.detours.heed(met.into());
             assert_eq!(megabytes_after_a_turn(&store, space), 4, "{deleted} {space:?} {met}");
         }
+    }
+
+    #[test]
+    fn o6_tables_go_that_a_lookup_was_reading_when_their_merge_ended() {
+        static MEET: Barrier = Barrier::new(2);
+        let (dir, reader) =
+            (tempfile::tempdir().expect("tests have a temporary directory"), std::thread::current().id());
+        let mut options = rocksdb::Options::default();
+        options.create_if_missing(true);
+        // Holds a lookup up in its middle.
+        options.set_merge_operator_associative("waits", move |_, _, _| {
+            if std::thread::current().id() == reader {
+                MEET.wait();
+                MEET.wait();
+            }
+            Some(vec![1])
+        });
+        let db = DB::open(&options, dir.path()).expect("opens");
+        for _ in 0..2 {
+            // Tables that do not overlap are only moved.
+            db.put("last", []).expect("writes");
+            db.merge("key", [1]).and_then(|()| db.flush()).expect("flushes");
+        }
+        let merged = dir.path().join(db.live_files().expect("lists")[0].name.trim_start_matches('/'));
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                MEET.wait();
+                db.compact_range::<&[u8], &[u8]>(None, None);
+                MEET.wait();
+            });
+            db.get("key").expect("reads");
+        });
+        assert_eq!(db.live_files().expect("lists").len(), 1, "they were merged");
+        assert!(merged.exists(), "RocksDB removes it by itself now");
+        turn(&db, &Detours::default(), FULL, MB).expect("looks");
+        assert!(!merged.exists());
     }
 
     #[tokio::test]
