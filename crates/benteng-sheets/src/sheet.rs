@@ -21,15 +21,17 @@ pub(crate) enum Value {
 impl Value {
     /// A text without the blanks around it; line breaks and tabs within become blanks.
     pub(crate) fn text(raw: &str) -> Value {
+        const BREAKS: [char; 3] = ['\n', '\r', '\t'];
         let invisible = |c: char| c.is_whitespace() || matches!(c, '\u{feff}' | '\u{200b}' | '\0');
         let trimmed = raw.trim_matches(invisible);
         if trimmed.is_empty() {
             return Value::Empty;
         }
-        if !trimmed.contains(['\n', '\r', '\t']) {
+        // One character is looked for by whole words; a set of them decodes the text, and that may be gigabytes.
+        if !BREAKS.into_iter().any(|one| trimmed.contains(one)) {
             return Value::Text(trimmed.to_owned());
         }
-        let pieces = trimmed.split(['\n', '\r', '\t']).map(str::trim).filter(|piece| !piece.is_empty());
+        let pieces = trimmed.split(BREAKS).map(str::trim).filter(|piece| !piece.is_empty());
         Value::Text(pieces.collect::<Vec<_>>().join(" "))
     }
 
@@ -171,5 +173,8 @@ mod tests {
     fn texts_lose_blanks_around_and_line_breaks_within() {
         assert_eq!(Value::text(" \u{a0}Hak \nMilik\t"), Value::Text("Hak Milik".into()));
         assert_eq!(Value::text("\u{feff} \r\n"), Value::Empty);
+        for raw in ["Hak\rMilik", "Hak\tMilik"] {
+            assert_eq!(Value::text(raw), Value::Text("Hak Milik".into()));
+        }
     }
 }
