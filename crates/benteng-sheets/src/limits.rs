@@ -63,7 +63,11 @@ impl Budget {
                 (self.cells, self.text) = (cells, text);
                 Ok(())
             }
-            _ => Err(Trouble::too_large(
+            (Some(_), None) => Err(Trouble::too_large(
+                format!("Teks dalam berkas melebihi batas {} MiB.", self.limits.unpacked >> 20),
+                format!("The file holds more than the limit of {} MiB of text.", self.limits.unpacked >> 20),
+            )),
+            (None, _) => Err(Trouble::too_large(
                 format!("Isi berkas melebihi batas {} sel.", self.limits.cells),
                 format!("The file holds more than the limit of {} cells.", self.limits.cells),
             )),
@@ -114,5 +118,18 @@ impl Budget {
             format!("Tabel memiliki {columns} kolom; batasnya {}.", self.limits.columns),
             format!("A table has {columns} columns; the limit is {}.", self.limits.columns),
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_the_limit_that_was_met() {
+        for (cells, text, limit) in [(8_000_001, 0, "8000000 cells"), (200, 600 << 20, "512 MiB of text")] {
+            let trouble = Budget::new(Limits::default()).take(cells, text).expect_err("is too much");
+            assert!(trouble.message().text.en.contains(limit), "{limit}");
+        }
     }
 }
