@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use nix::sys::statvfs::statvfs;
 use rocksdb::{CompactOptions, DB, LiveFile, properties};
 
 use super::chore::Chore;
 use super::free::AMPLE_PART;
 use super::io_error;
+use crate::real::disk;
 
 /// Bytes of merging that a passed tombstone is worth, and a seek in one flushed table: some ten times their own processor
 /// time, since somebody waits for a scan and nobody for a merge.
@@ -124,10 +124,10 @@ impl Detours {
         if !is_wanted || count(properties::NUM_RUNNING_COMPACTIONS)? != Some(0) {
             return Ok(LOOK_EVERY);
         }
-        let device = statvfs(db.path())?;
-        let spare = device.blocks_available().saturating_sub(device.blocks() / AMPLE_PART);
+        let device = disk::space(db.path())?;
+        let spare = device.free.saturating_sub(device.total / AMPLE_PART);
         let tables = db.live_files().map_err(io_error)?;
-        let Some(range) = worthiest(fresh, &tables, spare.saturating_mul(device.fragment_size())) else {
+        let Some(range) = worthiest(fresh, &tables, spare) else {
             return Ok(LOOK_EVERY);
         };
         let began = Instant::now();

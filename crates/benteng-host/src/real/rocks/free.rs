@@ -11,12 +11,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use nix::sys::statvfs::statvfs;
 use rocksdb::DB;
 
 use super::chore::Chore;
 use super::{io_error, table, verify};
-use crate::real::disk::Direct;
+use crate::real::disk::{self, Direct};
 
 /// Endings of a table's own name, and of its second one, which RocksDB leaves alone.
 pub(super) const OWN: &str = "sst";
@@ -101,8 +100,8 @@ impl Held {
     fn advance(&self, reading: &mut Reading, number: u64, behind: usize, budget: u64) -> io::Result<u64> {
         let path = self.path(number, HELD);
         let from = reading.begun.take().filter(|(begun, _)| *begun == number).map_or(0, |(_, at)| at);
-        let device = statvfs(&self.dir)?;
-        if behind >= WAITING_MAX || device.blocks_available() <= device.blocks() / AMPLE_PART {
+        let device = disk::space(&self.dir)?;
+        if behind >= WAITING_MAX || device.free <= device.total / AMPLE_PART {
             metrics::counter!("benteng_kv_merged_unread_total").increment(1);
             return fs::remove_file(path).map(|()| 0);
         }

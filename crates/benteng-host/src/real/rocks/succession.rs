@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use nix::sys::statvfs::statvfs;
+use crate::real::disk;
 
 /// In a store in which a merge has met damage.
 const DAMAGED: &str = "DAMAGED";
@@ -66,8 +66,7 @@ pub(super) fn place(path: &Path, stored: u64) -> io::Result<PathBuf> {
     }
     let next = path.join(NEXT);
     remove(&next)?;
-    let device = statvfs(path)?;
-    let free = device.blocks_available().saturating_mul(device.fragment_size());
+    let free = disk::space(path)?.free;
     if free / 2 < stored {
         let why = format!("it needs twice {stored} bytes, and {free} are free; make room");
         return Err(io::Error::new(io::ErrorKind::StorageFull, why));
