@@ -9,10 +9,10 @@
 //! goes on behind it may have done.
 
 mod calls; // the Disk and File of a mount
+mod extents;
 mod image; // inodes and names together, errno and all
 mod inode; // contents: page cache, durable image, unsynced changes
-mod names; // directories: unsynced changes of names
-mod pages; // sparse bytes
+mod names; // directories: unsynced changes of names // sparse bytes
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -237,8 +237,8 @@ impl Image {
     }
 
     pub(super) fn find(&self, path: &Path, bytes: &[u8]) -> Option<u64> {
-        let pages = self.inodes.get(&self.file(path).ok()?)?.cache();
-        let written = pages.read(0, usize::try_from(pages.written()).ok()?);
+        let contents = self.inodes.get(&self.file(path).ok()?)?.cache();
+        let written = contents.read(0, usize::try_from(contents.written()).ok()?);
         written.windows(bytes.len()).position(|found| found == bytes).map(|at| at as u64)
     }
 

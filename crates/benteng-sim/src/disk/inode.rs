@@ -7,7 +7,7 @@ use std::io;
 use benteng_host::Source;
 use bytes::Bytes;
 
-use super::pages::Pages;
+use super::extents::Extents;
 use super::{Decay, Errno};
 use crate::random::{SimRng, below, coin};
 
@@ -23,12 +23,12 @@ pub(super) enum Change {
 }
 
 impl Change {
-    fn apply(&self, pages: &mut Pages) {
+    fn apply(&self, contents: &mut Extents) {
         match self {
-            Change::Write { offset, bytes } => pages.write(*offset, bytes),
-            Change::Zero { offset, n } => pages.zero(*offset, *n),
-            Change::Extend { len } => pages.extend(*len),
-            Change::Cut { len } => pages.set_len(*len),
+            Change::Write { offset, bytes } => contents.write(*offset, bytes.clone()),
+            Change::Zero { offset, n } => contents.zero(*offset, *n),
+            Change::Extend { len } => contents.extend(*len),
+            Change::Cut { len } => contents.set_len(*len),
         }
     }
 
@@ -43,7 +43,7 @@ impl Change {
     }
 
     /// Applies some of its sectors.
-    fn tear(&self, pages: &mut Pages, rng: &mut SimRng) {
+    fn tear(&self, contents: &mut Extents, rng: &mut SimRng) {
         match self {
             Change::Write { offset, bytes } => {
                 let mut done = 0;
@@ -51,16 +51,16 @@ impl Change {
                     let at = offset + done as u64;
                     let piece = ((SECTOR - at % SECTOR) as usize).min(bytes.len() - done);
                     if coin(rng) {
-                        pages.write(at, &bytes[done..done + piece]);
+                        contents.write(at, bytes.slice(done..done + piece));
                     }
                     done += piece;
                 }
             }
             Change::Zero { offset, n } => {
                 let end = (offset + below(rng, *n)) / SECTOR * SECTOR;
-                pages.zero(*offset, end.saturating_sub(*offset));
+                contents.zero(*offset, end.saturating_sub(*offset));
             }
-            Change::Extend { .. } | Change::Cut { .. } => self.apply(pages),
+            Change::Extend { .. } | Change::Cut { .. } => self.apply(contents),
         }
     }
 }
@@ -75,8 +75,8 @@ enum Fate {
 
 #[derive(Default)]
 pub(super) struct Inode {
-    cache: Pages,
-    durable: Pages,
+    cache: Extents,
+    durable: Extents,
     /// In order of their making, numbered from 1.
     dirty: Vec<(u64, Change)>,
     last: u64,
@@ -87,7 +87,7 @@ pub(super) struct Inode {
 }
 
 impl Inode {
-    pub(super) fn cache(&self) -> &Pages {
+    pub(super) fn cache(&self) -> &Extents {
         &self.cache
     }
 
@@ -119,10 +119,7 @@ impl Inode {
     pub(super) fn commit(&mut self, mark: u64) {
         let end = self.dirty.partition_point(|(number, _)| *number <= mark);
         for (_, change) in self.dirty.drain(..end) {
-            match &change {
-                Change::Write { offset, bytes } => self.durable.write_like(&self.cache, *offset, bytes),
-                other => other.apply(&mut self.durable),
-            }
+            change.apply(&mut self.durable);
         }
     }
 
@@ -143,12 +140,12 @@ impl Inode {
     }
 
     /// What the device holds, with the changes that it is still to get.
-    fn written_back(&self) -> Pages {
-        let mut pages = self.durable.clone();
+    fn written_back(&self) -> Extents {
+        let mut contents = self.durable.clone();
         for (_, change) in &self.dirty {
-            change.apply(&mut pages);
+            change.apply(&mut contents);
         }
-        pages
+        contents
     }
 
     pub(super) fn decay(&mut self, offset: u64, how: Decay) {
