@@ -12,7 +12,6 @@ use uuid::Uuid;
 use crate::error::Error;
 
 const FILE: &str = "store";
-const TEMPORARY: &str = "store.new";
 const MAGIC: [u8; 8] = *b"BENTCST1";
 const LEN: usize = 28;
 
@@ -74,17 +73,6 @@ impl Identity {
 
     /// Writes the file, in one step.
     pub(crate) async fn write(&self) -> Result<(), Error> {
-        let disk = &self.host.disk;
-        let temporary = self.dir.join(TEMPORARY);
-        match disk.remove(&temporary).await {
-            Err(e) if !e.is_not_found() => return Err(e.into()),
-            _ => {}
-        }
-        let file = disk.open(&temporary, Open::CreateNew).await?;
-        file.write_at(0, vec![encode(self.id)]).await?;
-        file.sync_data().await?;
-        disk.rename(&temporary, &self.dir.join(FILE)).await?;
-        disk.sync_dir(&self.dir).await?;
-        Ok(())
+        Ok(benteng_host::small_file::replace(&*self.host.disk, &self.dir, FILE, encode(self.id)).await?)
     }
 }

@@ -26,6 +26,7 @@ mod probe; // marks of rare branches and facts to be judged, seen by the simulat
 mod random; // entropy
 pub mod real; // the machine itself
 mod seats; // bounded connections of a door
+pub mod small_file; // written whole, replaced in one step
 mod tasks; // owned tasks and blocking computation
 mod time; // monotonic and wall clocks
 

@@ -14,7 +14,6 @@ use crate::sticky::Carried;
 
 /// Name of the file in the journal's directory.
 pub(crate) const FILE: &str = "watermark";
-const TEMPORARY: &str = "watermark.new";
 const MAGIC: [u8; 8] = *b"BENTJWM1";
 const HEAD: usize = 76;
 /// Longest file that is read: sticky records are few and small.
@@ -126,14 +125,5 @@ impl Watermark {
 
 /// Replaces the file of the journal in `dir` by these bytes, durably.
 pub(crate) async fn store(disk: &dyn Disk, dir: &Path, bytes: Bytes) -> benteng_host::Result<()> {
-    let temporary = dir.join(TEMPORARY);
-    match disk.remove(&temporary).await {
-        Err(e) if !e.is_not_found() => return Err(e),
-        _ => {}
-    }
-    let file = disk.open(&temporary, Open::CreateNew).await?;
-    file.write_at(0, vec![bytes]).await?;
-    file.sync_data().await?;
-    disk.rename(&temporary, &dir.join(FILE)).await?;
-    disk.sync_dir(dir).await
+    benteng_host::small_file::replace(disk, dir, FILE, bytes).await
 }

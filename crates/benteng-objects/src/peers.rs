@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use benteng_host::{Host, Open};
+use benteng_host::{Host, Open, small_file};
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::NodeId;
 use benteng_rpc::Rpc;
@@ -15,9 +15,6 @@ use serde::{Deserialize, Serialize};
 use crate::wire::Members;
 
 const FILE: &str = "peers";
-const TEMPORARY: &str = "peers.new";
-/// A file of more bytes is none of ours: it is not read.
-const BYTES_MAX: u64 = 1 << 20;
 
 /// Contents of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,46 +123,31 @@ impl PeerBook {
             }
             known.clone_from(&rows);
         }
-        if let Err(e) = save(&self.host, &self.dir, rows).await {
+        if let Err(e) = small_file::replace(&*self.host.disk, &self.dir, FILE, encode(rows)).await {
             tracing::warn!(error = %e, "the list of peers is not kept; it is written when it changes again");
         }
     }
 }
 
 async fn load(host: &Host, dir: &Path) -> Result<BTreeMap<NodeId, String>, String> {
-    let file = match host.disk.open(&dir.join(FILE), Open::Read).await {
-        Ok(file) => file,
-        Err(e) if e.is_not_found() => return Ok(BTreeMap::new()),
-        Err(e) => return Err(e.to_string()),
-    };
-    let len = file.len().await.map_err(|e| e.to_string())?;
-    if len > BYTES_MAX {
-        return Err(format!("it has {len} bytes"));
-    }
-    let bytes = file.read_at(0, usize::try_from(len).unwrap_or(0)).await.map_err(|e| e.to_string())?;
-    decode(&bytes)
+    let kept = small_file::read(&*host.disk, &dir.join(FILE)).await.map_err(|e| e.to_string())?;
+    kept.map_or(Ok(BTreeMap::new()), |bytes| decode(&bytes))
 }
 
 /// The list with the CRC32C of its encoding behind it.
 fn encode(known: BTreeMap<NodeId, String>) -> Bytes {
-    let body = codec::encode(&Known(known));
-    let sum = crc_fast::crc32_iscsi(&body);
-    [&body[..], &sum.to_le_bytes()].concat().into()
+    small_file::summed(&codec::encode(&Known(known)))
 }
 
 fn decode(bytes: &[u8]) -> Result<BTreeMap<NodeId, String>, String> {
-    let (body, sum) = bytes.split_last_chunk::<4>().ok_or("it is cut short")?;
-    if crc_fast::crc32_iscsi(body) != u32::from_le_bytes(*sum) {
-        return Err("its checksum does not match".to_owned());
-    }
-    codec::decode::<Known>(body).map(|known| known.0).map_err(|e| e.to_string())
+    codec::decode::<Known>(small_file::checked(bytes)?).map(|known| known.0).map_err(|e| e.to_string())
 }
 
 /// Whatever is read is written again to the same.
 #[cfg(debug_assertions)]
 pub(crate) fn check(bytes: &[u8]) {
     // A fuzzer does not guess checksums: the right one behind the same bytes, too.
-    let summed = [bytes, &crc_fast::crc32_iscsi(bytes).to_le_bytes()[..]].concat();
+    let summed = small_file::summed(bytes);
     for bytes in [bytes, &summed] {
         if let Ok(known) = decode(bytes) {
             assert!(decode(&encode(known.clone())) == Ok(known), "the list of peers changes");
@@ -184,19 +166,6 @@ pub(crate) fn sample() -> Vec<u8> {
 #[cfg(test)]
 pub(crate) fn again(bytes: &[u8]) -> Result<Vec<u8>, String> {
     decode(bytes).map(|known| encode(known).to_vec())
-}
-
-async fn save(host: &Host, dir: &Path, known: BTreeMap<NodeId, String>) -> benteng_host::Result<()> {
-    let temporary = dir.join(TEMPORARY);
-    match host.disk.remove(&temporary).await {
-        Err(e) if !e.is_not_found() => return Err(e),
-        _ => {}
-    }
-    let file = host.disk.open(&temporary, Open::CreateNew).await?;
-    file.write_at(0, vec![encode(known)]).await?;
-    file.sync_data().await?;
-    host.disk.rename(&temporary, &dir.join(FILE)).await?;
-    host.disk.sync_dir(dir).await
 }
 
 #[cfg(test)]
