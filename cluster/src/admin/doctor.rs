@@ -38,6 +38,7 @@ pub(super) fn report(status: &SiteStatus, own: Option<Finding>, lost: Option<&st
         certificates(status),
     ];
     findings.extend(status.nodes.iter().filter_map(disk).chain(own));
+    findings.extend(status.nodes.iter().filter_map(behind));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let well = findings.iter().all(|finding| finding.level != Level::Problem);
     DoctorReport { well, findings }
@@ -78,6 +79,14 @@ fn reach(status: &SiteStatus) -> Finding {
     let advice = "start them; if a machine is lost for good: `benteng node add --replace ID`, then join a new one. \
          Until then no node gets back the room of deleted small objects";
     finding(Level::Problem, "nodes", format!("no answer from {}", silent.join(", ")), advice)
+}
+
+/// A node that answers may still be pulling a snapshot, or applying nothing.
+fn behind(node: &NodeStatus) -> Option<Finding> {
+    let message = format!("{} commands behind", node.commands_behind);
+    let advice = "stop no node meanwhile; after an outage it catches up by itself, else see its log";
+    (node.commands_behind > 0)
+        .then(|| finding(Level::Warning, &format!("replica of {}", node.name), message, advice))
 }
 
 /// The one line of truth: what is short of copies, and when it ends.
@@ -307,6 +316,7 @@ mod tests {
                 snapshot_lacks_bytes: None,
             }),
             lag: None,
+            commands_behind: 0,
             clock_off_seconds: Some(0),
             certificates_end_seconds: Some(29 * 86_400),
             rpc: String::new(),
@@ -377,6 +387,7 @@ mod tests {
         check(|s| s.health = Health::Unavailable, Some(("quorum", Level::Problem)));
         check(|s| s.survives_one_loss = false, Some(("redundancy", Level::Warning)));
         check(|s| s.nodes[1].reachable = Some(false), Some(("nodes", Level::Problem)));
+        check(|s| s.nodes[1].commands_behind = 9, Some(("replica of n2", Level::Warning)));
         check(|s| s.chunks_short = 5, Some(("copies", Level::Warning)));
         check(|s| s.groups_short = 5, Some(("copies", Level::Warning)));
         check(

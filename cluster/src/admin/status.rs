@@ -80,15 +80,19 @@ pub(super) fn exposure(nodes: &[NodeStatus]) -> (&'static str, &'static str) {
         ("a disk hangs: the loss of another node is not survived", "mend it, or replace its node")
     } else if nodes.iter().any(|node| node.disk.is_some_and(|disk| disk.snapshot_lacks_bytes.is_some())) {
         ("a node has no room to catch up: the loss of another one is not survived", "make room there")
+    } else if nodes.iter().any(|node| node.commands_behind > 0) {
+        ("a node is behind: the loss of another one may stop the site", "stop no node until it has caught up")
     } else {
         let why = "fewer than three voters or two durable copies: the loss of one node is not survived yet";
         (why, "both are given out by themselves: look again in a few minutes")
     }
 }
 
-/// Whether a node can add to its log, now or without anybody's help.
+/// Whether a node keeps up with the log, and can add to it.
 pub(super) fn stores(view: &NodeView) -> bool {
-    view.up && view.vitals.is_none_or(|v| v.hung_seconds.is_none() && v.snapshot_lacks_bytes.is_none())
+    view.up
+        && view.behind == 0
+        && view.vitals.is_none_or(|v| v.hung_seconds.is_none() && v.snapshot_lacks_bytes.is_none())
 }
 
 /// Seconds that have passed since.
@@ -152,6 +156,7 @@ pub(super) fn node(view: &NodeView, now: SiteTime, wall: Wall) -> NodeStatus {
             snapshot_lacks_bytes: view.vitals.and_then(|vitals| vitals.snapshot_lacks_bytes),
         }),
         lag: view.lag,
+        commands_behind: view.behind,
         clock_off_seconds: view.vitals.and_then(|vitals| vitals.clock_off).map(|off| off / 1_000_000),
         certificates_end_seconds: view
             .vitals

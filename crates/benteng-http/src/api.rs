@@ -119,6 +119,9 @@ pub struct NodeStatus {
     pub disk: Option<DiskStatus>,
     /// On the leader: log entries by which it is behind.
     pub lag: Option<u64>,
+    /// Committed commands that it has not applied within three seconds; 0 without a quorum or an answer.
+    #[serde(default)]
+    pub commands_behind: u64,
     /// By how many seconds its clock is ahead of a majority's; absent if that is not known.
     #[serde(default)]
     pub clock_off_seconds: Option<i64>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use benteng_host::{KvView, compute};
+use benteng_host::{KvView, compute, sleep};
 use benteng_meta::ids::*;
 use benteng_meta::{BucketRow, NodeRow, NodeState, PlacementRow, UsageRow, key, query};
 
@@ -13,6 +13,9 @@ use crate::{Error, Result, lost};
 
 /// How long another node's store may take to say how it is.
 const REPORT: Duration = Duration::from_secs(1);
+/// A member is behind if it takes longer to apply what was committed when it was first asked; it is asked so often.
+const KEEP_UP: Duration = Duration::from_secs(3);
+const ASK_AGAIN: Duration = Duration::from_millis(50);
 /// Rows of the repair queue that are looked at for whoever asks.
 const LOOK_MAX: u64 = 250_000;
 /// And for the gauge of an estimate.
@@ -83,6 +86,8 @@ pub struct NodeView {
     pub groups: u32,
     /// On the leader: log entries by which it is behind.
     pub lag: Option<u64>,
+    /// Commands of [`SiteStatus::seq`] that it had not applied three seconds later; 0 without a quorum or an answer.
+    pub behind: u64,
     /// How its store and loops are; `None` if it does not answer.
     pub report: Option<Report>,
     /// Its clock, certificates and disk; `None` if it does not answer, or is of an older build.
@@ -130,7 +135,9 @@ pub(crate) async fn status(core: &Core) -> Result<SiteStatus> {
     let short = short.map_err(|e| Error::Unavailable { why: e.to_string() })??;
 
     let group = core.group.status();
-    let reports = reports(core, &rows).await;
+    // Without a leader nobody applies anything.
+    let due = if confirmed { clock.seq } else { StateSeq(0) };
+    let reports = reports(core, &rows, due).await;
     let nodes = rows.into_iter().map(|(node, row)| {
         let (report, vitals) = reports.get(&node).cloned().flatten().unzip();
         NodeView {
@@ -141,6 +148,7 @@ pub(crate) async fn status(core: &Core) -> Result<SiteStatus> {
             voter: group.voters.contains(&node),
             groups: moves.held.get(&node).copied().unwrap_or(0),
             lag: group.lag.get(&node).copied(),
+            behind: report.as_ref().map_or(0, |report| due.0.saturating_sub(report.applied.0)),
             report,
             vitals: vitals.flatten(),
         }
@@ -197,6 +205,10 @@ fn findings(status: &SiteStatus) -> Said {
         said.harm.extend(node.vitals.and_then(|vitals| Some(hangs(node.node, vitals.hung_seconds?))));
         let lacks = node.vitals.and_then(|vitals| vitals.snapshot_lacks_bytes);
         said.harm.extend(lacks.map(|bytes| waits_for_room(node.node, bytes)));
+        if node.behind > 0 {
+            said.harm
+                .push(format!("node {} ({}) is {} commands behind", node.node, node.row.name, node.behind));
+        }
         if report.quarantined > 0 {
             said.harm.push(format!("node {} keeps {} damaged chunks apart", node.node, report.quarantined));
         }
@@ -372,18 +384,26 @@ fn short(
     Ok(short)
 }
 
-/// What each node that is not removed says of itself, asked at once.
+/// What each node that is not removed says of itself, asked at once, and again while it has not applied `due`.
 async fn reports(
     core: &Core,
     rows: &[(NodeId, NodeRow)],
+    due: StateSeq,
 ) -> BTreeMap<NodeId, Option<(Report, Option<Vitals>)>> {
     let members = rows.iter().filter(|(_, row)| row.state != NodeState::Removed);
     let ask = members.map(|(node, _)| async move {
         if *node == core.me {
             return (*node, Some((core.report(), Some(core.vitals()))));
         }
-        let report = core.copies.report(*node, REPORT).await;
-        (*node, report.ok())
+        let (clock, mut last) = (&*core.host.clock, None);
+        let until = clock.now() + KEEP_UP;
+        while let Ok(said) = core.copies.report(*node, REPORT).await {
+            if last.insert(said).0.applied >= due || clock.now() >= until {
+                break;
+            }
+            sleep(clock, ASK_AGAIN).await;
+        }
+        (*node, last)
     });
     futures::future::join_all(ask).await.into_iter().collect()
 }

@@ -22,6 +22,7 @@ fn node(node: u64, up: bool) -> NodeView {
         voter: true,
         groups: 0,
         lag: None,
+        behind: 0,
         report,
         vitals: None,
     }

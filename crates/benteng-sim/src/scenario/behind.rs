@@ -29,6 +29,8 @@ pub(super) const ALL: &[Scenario] = &[
     .with(short_log),
     Scenario::new("s4_a_reboot_costs_no_snapshot", &[Bug::RebootCostsAState], a_reboot_costs_no_snapshot)
         .with(short_log),
+    Scenario::new("s5_who_pulls_a_snapshot_is_called_behind", &[], who_pulls_is_called_behind)
+        .with(short_log),
     Scenario::new("i7_a_disk_that_hangs_holds_no_log", &[], a_disk_that_hangs_holds_no_log).with(short_log),
 ];
 
@@ -65,6 +67,28 @@ fn ends_well(stage: &mut Stage, node: u64) -> Played {
     let calm = Plan::calm();
     stage.machine(node)?.kv.set_latency(calm.kv_write, calm.kv_flush);
     stage.converges()
+}
+
+/// Else an operator who upgrades one node after the other stops the next one, and with it the site.
+fn who_pulls_is_called_behind(stage: &mut Stage) -> Played {
+    let (leader, one) = left_behind(stage, 360)?;
+    let status = |stage: &mut Stage| {
+        let objects = stage.node(leader)?.objects();
+        stage.run(async move { objects.status().await.map_err(|e| e.to_string()) })?
+    };
+    returns_slowly(stage, one)?;
+    let said = status(stage)?;
+    let behind = said.nodes.iter().filter(|node| node.behind > 0).map(|node| node.node.0);
+    if said.healthy || !behind.eq([one]) {
+        broken!("node {one} pulls its state, and the site says {:?}", said.reasons);
+    }
+    ends_well(stage, one)?;
+    // Followers hear of a commit after its client.
+    stage.put(leader, "baru", 1, 20)?;
+    match status(stage)? {
+        said if said.healthy => Ok(()),
+        said => broken!("all keep up, and the site says {:?}", said.reasons),
+    }
 }
 
 /// More is written during a transfer than the log keeps: the next one would fare no better, nor any after it.
