@@ -33,6 +33,7 @@ pub fn message(bytes: &[u8]) {
         versioned::<WireReadIndex>,
         versioned::<WireClock>,
         versioned::<AppliedRow>,
+        versioned::<WireAcknowledged>,
     ];
     if let Some(read) = plain.get(usize::from(*which)) {
         read(body);

@@ -16,6 +16,7 @@ use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::mpsc;
 
+use crate::acknowledged::{self, Acknowledged};
 use crate::agreed::Agreed;
 use crate::clock::SiteClock;
 use crate::fetch::Fetcher;
@@ -159,6 +160,7 @@ pub(crate) struct Inner {
     pub(crate) machine: Machine,
     pub(crate) state: Arc<State>,
     pub(crate) log: LogStore,
+    pub(crate) acknowledged: Arc<Acknowledged>,
     pub(crate) clock: Arc<SiteClock>,
     pub(crate) agreed: Agreed,
     pub(crate) sessions: Arc<Sessions>,
@@ -212,6 +214,7 @@ impl Group {
         let known = benteng_meta::query::site(&state.live())?.map_or(0, |site| site.recovery_epoch);
         let epoch = epoch.max(known);
         log.state_found();
+        let acknowledged = Acknowledged::open(&options, log.clone(), state.clone()).await?;
         let machine = Machine::new(host.clone(), state.clone(), Some(log.clone()))?;
         let (sessions, awaited) = (Sessions::new(host.clone()), Awaited::default());
         let network = Network {
@@ -222,6 +225,7 @@ impl Group {
             sessions: sessions.clone(),
             awaited: awaited.clone(),
             log: log.clone(),
+            acknowledged: acknowledged.clone(),
         };
         let raft = Raft::new(me, raft_config(group)?, network, log.clone(), machine.clone())
             .await
@@ -244,6 +248,7 @@ impl Group {
             machine,
             state,
             log,
+            acknowledged,
             sessions,
             awaited,
             command_ids: Neighbours::default(),
@@ -271,6 +276,7 @@ impl Group {
             host.tasks.spawn("raft snapshots", Box::pin(install::run(weak.clone(), offered, headroom))),
             host.tasks.spawn("raft upkeep", Box::pin(upkeep::run(weak.clone()))),
             host.tasks.spawn("raft resignation", Box::pin(crate::resign::run(weak.clone()))),
+            host.tasks.spawn("raft acknowledged", Box::pin(acknowledged::run(weak.clone()))),
             host.tasks.spawn("state mender", Box::pin(mend::run(weak.clone(), options))),
             host.tasks.spawn("site clock", Box::pin(timekeeper::run(weak))),
         ];
@@ -430,8 +436,9 @@ impl Group {
     pub fn failed(&self) -> Option<String> {
         let metrics = self.inner.raft.metrics();
         let state = metrics.borrow_watched().running_state.clone();
-        let failure = state.err().filter(|_| !self.inner.state.damage().has_halted());
-        failure.map(|e| format!("raft has stopped: {e}; start the node anew"))
+        let failure = state.err().filter(|_| !self.inner.state.damage().has_halted())?;
+        let forgotten = self.inner.acknowledged.verdict().err();
+        forgotten.or_else(|| Some(format!("raft has stopped: {failure}; start the node anew")))
     }
 
     /// For how long a write of the log has waited for the device, if that hangs.

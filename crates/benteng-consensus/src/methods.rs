@@ -12,6 +12,7 @@ pub(crate) const READ_INDEX: u16 = 9;
 pub(crate) const CLOCK: u16 = 10;
 pub(crate) const VOUCH: u16 = 11;
 pub(crate) const STEP_TIME: u16 = 12;
+pub(crate) const ACKNOWLEDGED: u16 = 13;
 
 /// Refusal codes of this crate.
 pub(crate) mod code {

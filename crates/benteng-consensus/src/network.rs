@@ -1,31 +1,31 @@
 //! openraft's network on our transport: heartbeats and votes as unary calls, replication as
 //! one stream, snapshots pulled by the receiver.
 
-use std::collections::VecDeque;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use benteng_host::{Host, Task, sleep, timeout};
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::{GroupId, NodeId};
 use benteng_rpc::{Inbound, Lane, Reply, Request, Rpc};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, try_join};
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::LogIdOptionExt;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 
+use crate::acknowledged::Acknowledged;
 use crate::log::LogStore;
 use crate::machine::SnapshotData;
-use crate::methods;
+use crate::methods::{self, code};
 use crate::notices::{Awaited, Thinned};
 use crate::snapshot::{AGAIN, Sessions, is_cut_off};
 use crate::types::{Address, Types, Vote};
@@ -47,12 +47,15 @@ pub(crate) struct Network {
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) awaited: Awaited,
     pub(crate) log: LogStore,
+    pub(crate) acknowledged: Arc<Acknowledged>,
 }
 
 /// Speaks to one member.
 pub(crate) struct Member {
     network: Network,
     target: NodeId,
+    /// Whether [`Member::compare`] has succeeded.
+    compared: AtomicBool,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -63,7 +66,7 @@ impl RaftNetworkFactory<Types> for Network {
         if !self.rpc.knows(target) {
             self.rpc.set_peer(target, node.0.clone());
         }
-        Member { network: self.clone(), target }
+        Member { network: self.clone(), target, compared: AtomicBool::new(false) }
     }
 }
 
@@ -99,9 +102,24 @@ impl Member {
         answer_in(self.network.rpc.call(self.target, Lane::Unary, request, deadline).await)
     }
 
+    /// Each side tells the other what it has acknowledged. Errors: also if one of them has forgotten that (S3).
+    async fn compare(&self, deadline: Duration) -> Result<(), RPCError<Types>> {
+        let Network { rpc, acknowledged, .. } = &self.network;
+        let request = self.request(methods::ACKNOWLEDGED, codec::encode(&acknowledged.by(self.target)));
+        let verdict = match rpc.call(self.target, Lane::Unary, request, deadline).await {
+            // An older release keeps no notes.
+            Err(benteng_rpc::Error::Refused { code: code::UNKNOWN_METHOD, .. }) => acknowledged.verdict(),
+            reply => acknowledged.hear(answer_in(reply)?),
+        };
+        verdict.map_err(|why| RPCError::Unreachable(Unreachable::new(&std::io::Error::other(why))))?;
+        self.compared.store(true, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// Offers a snapshot; the same again if the call is cut off amid the transfer.
     async fn offer(&self, offer: &WireInstall) -> Result<WireVote, RPCError<Types>> {
         let Network { host, rpc, sessions, .. } = &self.network;
+        self.compare(ANSWER_DEADLINE).await?;
         loop {
             let request = self.request(methods::INSTALL_SNAPSHOT, codec::encode(offer));
             match rpc.call(self.target, Lane::Unary, request, INSTALL_DEADLINE).await {
@@ -133,7 +151,6 @@ fn is_stuck(log: &LogStore, request: &AppendEntriesRequest<Types>) -> bool {
 struct Session<'s, S> {
     member: &'s Member,
     input: Option<S>,
-    first: VecDeque<AppendEntriesRequest<Types>>,
     stream: Option<(Inbound, Task)>,
     /// Requests of the stream that have no answer yet.
     owed: Arc<AtomicU64>,
@@ -144,12 +161,25 @@ impl<S> Session<'_, S>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
 {
+    /// Logs are compared before Raft hears of a conflict: it does not bear one with what was acknowledged.
     async fn next(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
+        let answer = self.exchange().await?;
+        Some(match answer {
+            Ok(Err(StreamAppendError::Conflict(_))) => self.member.compare(self.deadline).await.and(answer),
+            answer => answer,
+        })
+    }
+
+    async fn exchange(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
         if self.stream.is_none() {
-            let request = match self.first.pop_front() {
-                Some(request) => request,
-                None => self.input.as_mut()?.next().await?,
-            };
+            // Nothing may fail before this: Raft's pause after a failure lies in the input.
+            let request = self.input.as_mut()?.next().await?;
+            // A leader's first word may cut entries off.
+            if !self.member.compared.load(Ordering::Relaxed)
+                && let Err(e) = self.member.compare(self.deadline).await
+            {
+                return Some(Err(e));
+            }
             if request.entries.is_empty() {
                 // Dialling a stream for each heartbeat would cost more than the heartbeat.
                 let answer = self.member.append_one(&request, self.deadline).await;
@@ -234,10 +264,8 @@ impl RaftNetworkV2<Types> for Member {
         let result = self.append_one(&rpc, option.soft_ttl()).await?;
         Ok(match result {
             Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
-            Err(openraft::raft::StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(openraft::raft::StreamAppendError::HigherVote(vote)) => {
-                AppendEntriesResponse::HigherVote(vote)
-            }
+            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
+            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
         })
     }
 
@@ -254,14 +282,7 @@ impl RaftNetworkV2<Types> for Member {
     {
         let member: &'s Member = self;
         let deadline = option.soft_ttl();
-        let session = Session {
-            member,
-            input: Some(input),
-            first: VecDeque::new(),
-            stream: None,
-            owed: Arc::default(),
-            deadline,
-        };
+        let session = Session { member, input: Some(input), stream: None, owed: Arc::default(), deadline };
         let answers = futures::stream::unfold(Some(session), |session| async move {
             let mut session = session?;
             let answer = session.next().await?;
@@ -279,7 +300,9 @@ impl RaftNetworkV2<Types> for Member {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let wire = WireVoteRequest::from(&rpc);
         // All the time that Raft gives: a vote takes two syncs (J3).
-        let answer: WireVoteResponse = self.ask(methods::VOTE, &wire, option.hard_ttl()).await?;
+        let vote = self.ask::<_, WireVoteResponse>(methods::VOTE, &wire, option.hard_ttl());
+        // It counts only between two who have forgotten nothing.
+        let (answer, ()) = try_join(vote, self.compare(option.hard_ttl())).await?;
         Ok(answer.into())
     }
 

@@ -39,6 +39,7 @@ impl GroupService {
             let why = format!("recovery epoch {} here, {} there (S7)", inner.epoch, request.epoch);
             return Err(Refusal::new(code::WRONG_EPOCH, why));
         }
+        inner.acknowledged.verdict().map_err(|why| stopped(&why))?;
         Ok(inner)
     }
 }
@@ -136,6 +137,11 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
             let confirmed: WireAgreed = body(request)?;
             timekeeper::step(inner, Wall(confirmed.wall)).map_err(|why| stopped(&why))?;
             Ok(Bytes::new())
+        }
+        methods::ACKNOWLEDGED => {
+            let known = inner.acknowledged.by(from);
+            inner.acknowledged.hear(body(request)?).map_err(|why| stopped(&why))?;
+            Ok(codec::encode(&known))
         }
         other => Err(Refusal::new(code::UNKNOWN_METHOD, format!("method {other} is unknown here"))),
     }

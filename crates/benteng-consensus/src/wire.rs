@@ -394,6 +394,10 @@ pub(crate) struct WireAgreed {
     pub(crate) wall: i64,
 }
 
+/// For members, a committed entry that each has acknowledged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WireAcknowledged(pub(crate) BTreeMap<NodeId, WireLogId>);
+
 versioned! {
     WireVote => "vote",
     WireLogId => "log id",
@@ -412,6 +416,7 @@ versioned! {
     WireReadIndex => "read index",
     WireClock => "clock report",
     WireAgreed => "agreed time",
+    WireAcknowledged => "list of acknowledged entries",
 }
 
 /// Encodes an entry's payload for the log.

@@ -83,6 +83,10 @@ bugs! {
     AppliedAheadOfLog = "S2",
     /// Raft starts on whatever log and state are found.
     StartUnchecked = "S3",
+    /// A node goes on though its log lacks what others know that it has acknowledged.
+    EarlierCopyBelieved = "S3",
+    /// What members have acknowledged is remembered only until the process ends.
+    AcknowledgedUnkept = "S3",
     /// A snapshot says where the state stood, and hands out what it became since.
     SnapshotOfLiveRows = "S4",
     /// The log is purged up to a snapshot that was never flushed.

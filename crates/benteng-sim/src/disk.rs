@@ -180,6 +180,11 @@ impl SimDisk {
         self.shared.lock().image.power_loss(rng);
     }
 
+    /// Takes over what `other` holds now.
+    pub(crate) fn copy_from(&self, other: &SimDisk) {
+        self.shared.lock().image = other.shared.lock().image.clone();
+    }
+
     /// The disk is replaced by an empty one.
     pub fn lose(&self) {
         self.kill();

@@ -43,6 +43,9 @@ pub struct SimHost {
     state: Mutex<State>,
 }
 
+/// The devices of a machine at one moment, in one that never boots.
+pub(crate) struct Devices(Arc<SimHost>);
+
 struct State {
     rng: SimRng,
     boots: u64,
@@ -146,6 +149,21 @@ impl SimHost {
         state.ending = None;
         self.disk.power_loss(&mut state.rng);
         self.kv.crash(&mut state.rng);
+    }
+
+    /// As a hypervisor's backup does, while the machine runs or not.
+    pub(crate) fn copy_devices(&self) -> Devices {
+        let shelf = SimHost::new("copy", 0);
+        shelf.disk.copy_from(&self.disk);
+        shelf.kv.copy_from(&self.kv);
+        Devices(shelf)
+    }
+
+    /// After `sim.crash`: it is as if the power had failed when the copy was taken.
+    pub(crate) fn restore_devices(&self, Devices(shelf): Devices) {
+        self.disk.copy_from(&shelf.disk);
+        self.kv.copy_from(&shelf.kv);
+        self.power_loss();
     }
 
     /// After `sim.crash`: the machine is replaced by one with empty devices.

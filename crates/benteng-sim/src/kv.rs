@@ -25,7 +25,7 @@ thread_local! {
 /// Values of a key by the batch that wrote them, ascending; `None` is a removal.
 type Versions = Vec<(u64, Option<Bytes>)>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct State {
     map: BTreeMap<Bytes, Versions>,
     /// Keys that have more than one version, or end in a removal.
@@ -243,6 +243,12 @@ impl SimKv {
     /// Calls that failed since the last boot.
     pub fn failures(&self) -> u64 {
         self.shared.lock().failures
+    }
+
+    /// Takes over what `other` holds now.
+    pub(crate) fn copy_from(&self, other: &SimKv) {
+        let mut state = self.shared.lock();
+        *state = State { generation: state.generation, ..other.shared.lock().clone() };
     }
 
     /// The store is gone: empty, as after the loss of its directory.

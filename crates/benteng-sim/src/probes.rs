@@ -68,6 +68,7 @@ pub const SCRIPTED_PROBES: &[&str] = &[
     "chunk_store_mended_beside",
     "chunks_evicted",
     "copy_did_not_authenticate",
+    "earlier_copy_found",
     "gateway_superseded",
     "gateway_voided",
     "journal_boot_finds_little_room",

@@ -24,6 +24,8 @@ pub(crate) struct Facts {
     copies_min: usize,
     /// Stores whose chunk segments were damaged on purpose.
     damaged: BTreeSet<u128>,
+    /// Stores that a script restores from a copy.
+    forgetful: BTreeSet<u128>,
     /// Key and nonce -> additional data and plaintext, by their sums.
     sealed: HashMap<u64, u64>,
     broken: Vec<String>,
@@ -57,6 +59,7 @@ impl Facts {
                     self.fresh.push((of, value));
                 }
             }
+            "vote_found" | "log_found" if self.forgetful.contains(&of) => {}
             "vote_kept" => drop(self.votes.insert(of, value)),
             "vote_found" => self.vote_found(of, value),
             "log_kept" => {
@@ -167,6 +170,16 @@ impl Facts {
     /// From now on nothing may be acknowledged with fewer copies.
     pub(crate) fn expect_copies(&mut self, copies_min: usize) {
         self.copies_min = copies_min;
+    }
+
+    /// `store` will be restored from a copy: it starts with less than it has answered for.
+    pub(crate) fn may_forget(&mut self, store: u128) {
+        self.forgetful.insert(store);
+    }
+
+    /// Another history begins.
+    pub(crate) fn forget_applied(&mut self) {
+        self.applied.clear();
     }
 
     /// The chunk segments of `store` were damaged on purpose: what it lost there is repair's business.

@@ -145,6 +145,13 @@ impl LogStore {
         durable.wait_for(|done| *done >= ticket).await.map(drop).map_err(failed)
     }
 
+    /// Whether this entry is here, or one at its index was purged.
+    pub(crate) fn has_held(&self, id: LogId) -> bool {
+        let log = self.index();
+        log.slot(id.index).is_some_and(|slot| slot.id == id)
+            || log.purged.is_some_and(|purged| purged.index >= id.index)
+    }
+
     /// Whether nothing was ever written to it.
     pub(crate) fn is_empty(&self) -> bool {
         self.index().last().is_none()

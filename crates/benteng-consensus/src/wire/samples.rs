@@ -75,6 +75,7 @@ pub(crate) fn messages() -> Vec<Sample> {
     add(&mut out, "read_index_not_leader", &WireReadIndex::NotLeader(None));
     add(&mut out, "read_index_no_quorum", &WireReadIndex::NoQuorum);
     add(&mut out, "clock", &WireClock { wall: -1 });
+    add(&mut out, "acknowledged", &WireAcknowledged([(NodeId(1), id(900)), (NodeId(2), id(7))].into()));
     out
 }
 
@@ -107,6 +108,7 @@ pub(crate) fn again(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
         "proposed" => plain::<WireProposed>(bytes),
         "read" => plain::<WireReadIndex>(bytes),
         "clock" => plain::<WireClock>(bytes),
+        "acknowledged" => plain::<WireAcknowledged>(bytes),
         "log" => through::<WireLogId, LogId>(bytes),
         "vote" if name == "vote_request" => through::<WireVoteRequest, VoteRequest<Types>>(bytes),
         "vote" if name == "vote_response" => through::<WireVoteResponse, VoteResponse<Types>>(bytes),

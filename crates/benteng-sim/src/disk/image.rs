@@ -15,7 +15,7 @@ use crate::random::SimRng;
 /// What an unlimited disk says of itself.
 const UNLIMITED: u64 = 1 << 40;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Image {
     inodes: BTreeMap<InodeId, Inode>,
     names: Names,

@@ -73,7 +73,7 @@ enum Fate {
     Torn,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Inode {
     cache: Extents,
     durable: Extents,

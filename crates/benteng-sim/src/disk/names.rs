@@ -20,7 +20,7 @@ pub(super) enum Node {
 /// One atomic change: each name and what stands there after it.
 type Change = Vec<(PathBuf, Option<Node>)>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Names {
     now: BTreeMap<PathBuf, Node>,
     durable: BTreeMap<PathBuf, Node>,

@@ -1,0 +1,229 @@
+//! Members remember what each other's logs held (S3, decision 0051). An earlier copy of a node's disks is whole in itself:
+//! only others can tell that it has forgotten entries and votes, and must not be half of a majority.
+//!
+//! The leader notes for each member the last entry that is both committed and acknowledged by it: no leader ever cuts that
+//! one off. All keep these notes in a file. A node that hears of an entry of its own which it lacks takes no further part.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
+
+use benteng_host::planted::{Bug, planted};
+use benteng_host::{Disk, probe, sleep, small_file};
+use benteng_meta::codec;
+use benteng_meta::ids::{NodeId, StoreId};
+use benteng_rpc::{Lane, Request};
+use bytes::Bytes;
+use futures::future::join_all;
+use openraft::async_runtime::WatchReceiver;
+
+use crate::group::{GroupOptions, Inner};
+use crate::log::LogStore;
+use crate::state::State;
+use crate::types::LogId;
+use crate::wire::{WireAcknowledged, WireLogId};
+use crate::{Error, Result, methods};
+
+/// How often the leader takes notes, and tells them.
+const TURN: Duration = Duration::from_secs(1);
+/// Turns between two writings of the file.
+const KEEP_TURNS: u32 = 10;
+
+type Notes = BTreeMap<NodeId, WireLogId>;
+
+/// What this node knows of all members' logs.
+pub(crate) struct Acknowledged {
+    me: NodeId,
+    store: StoreId,
+    log: LogStore,
+    state: Arc<State>,
+    disk: Arc<dyn Disk>,
+    /// Of the file, which lies beside the log's directory and is named after it.
+    dir: PathBuf,
+    name: String,
+    notes: Mutex<Notes>,
+    /// The entry that this node was found to lack.
+    forgotten: OnceLock<WireLogId>,
+}
+
+impl Acknowledged {
+    /// With what earlier lives have kept.
+    ///
+    /// Errors: `Stopped` with what to do.
+    pub(crate) async fn open(options: &GroupOptions, log: LogStore, state: Arc<State>) -> Result<Arc<Self>> {
+        let known = Acknowledged {
+            me: options.me,
+            store: options.store,
+            log,
+            state,
+            disk: options.host.disk.clone(),
+            dir: options.dir.parent().unwrap_or(&options.dir).to_owned(),
+            name: format!("{}.acknowledged", options.dir.file_name().unwrap_or_default().display()),
+            notes: Mutex::default(),
+            forgotten: OnceLock::new(),
+        };
+        if options.alone.is_some() {
+            // The operator has accepted the loss, and ids that only lost entries gave out are given out again (S7).
+            known.keep(Notes::new()).await.map_err(|e| Error::Stopped(e.to_string()))?;
+        }
+        match known.kept().await {
+            Ok(kept) => known.hear(kept).map_err(Error::Stopped)?,
+            Err(why) => tracing::warn!(file = known.name, why, "a file is not readable; it is written again"),
+        }
+        Ok(Arc::new(known))
+    }
+
+    /// What `node` must have, for that node.
+    pub(crate) fn by(&self, node: NodeId) -> WireAcknowledged {
+        WireAcknowledged(self.notes().get(&node).map(|id| (node, *id)).into_iter().collect())
+    }
+
+    /// Takes notes over, and holds the log to the one about it. Errors: as [`Acknowledged::verdict`].
+    pub(crate) fn hear(&self, WireAcknowledged(heard): WireAcknowledged) -> std::result::Result<(), String> {
+        if let Some(own) = heard.get(&self.me)
+            && !self.holds((*own).into())
+            && !planted(Bug::EarlierCopyBelieved)
+        {
+            probe("earlier_copy_found");
+            self.forgotten.get_or_init(|| *own);
+        }
+        self.verdict()?;
+        self.note(heard);
+        Ok(())
+    }
+
+    /// Errors: what to do, if this node was found to have forgotten.
+    pub(crate) fn verdict(&self) -> std::result::Result<(), String> {
+        let (me, Some(WireLogId { term, index })) = (self.me, self.forgotten.get()) else { return Ok(()) };
+        Err(format!(
+            "S3: node {me} has acknowledged log index {index} in term {term}, and its log lacks that: its disks are an \
+             earlier copy, or have lost synced writes. It takes no part in the site. Start it on its newest disks, or \
+             replace it (`benteng node add --replace {me}` on another node). If the site does not serve without it, \
+             wipe nothing, and read \"An earlier copy\" in docs/operations.md"
+        ))
+    }
+
+    fn holds(&self, id: LogId) -> bool {
+        // A snapshot is acknowledged before the log is brought forward to it.
+        let standing = self.state.standing();
+        (standing.switched && standing.last.is_some_and(|last| last.index >= id.index))
+            || self.log.has_held(id)
+    }
+
+    fn notes(&self) -> MutexGuard<'_, Notes> {
+        self.notes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note(&self, heard: Notes) {
+        let mut notes = self.notes();
+        for (node, id) in heard {
+            if notes.get(&node).is_none_or(|known| known.index < id.index) {
+                notes.insert(node, id);
+            }
+        }
+    }
+
+    async fn kept(&self) -> std::result::Result<WireAcknowledged, String> {
+        match small_file::read(&*self.disk, &self.dir.join(&self.name)).await.map_err(|e| e.to_string())? {
+            Some(bytes) => decode(self.store, &bytes),
+            None => Ok(WireAcknowledged(Notes::new())),
+        }
+    }
+
+    async fn keep(&self, notes: Notes) -> benteng_host::Result<()> {
+        if planted(Bug::AcknowledgedUnkept) {
+            return Ok(());
+        }
+        let bytes = encode(self.store, &WireAcknowledged(notes));
+        small_file::replace(&*self.disk, &self.dir, &self.name, bytes).await
+    }
+}
+
+fn encode(store: StoreId, notes: &WireAcknowledged) -> Bytes {
+    small_file::summed(&[store.0.as_bytes(), &codec::encode(notes)[..]].concat())
+}
+
+/// A file that a wipe has missed may be of another site, whose notes would end the nodes of this one.
+fn decode(store: StoreId, bytes: &[u8]) -> std::result::Result<WireAcknowledged, String> {
+    let notes =
+        small_file::checked(bytes)?.strip_prefix(store.0.as_bytes()).ok_or("it is of another store")?;
+    codec::decode(notes).map_err(|e| e.to_string())
+}
+
+/// Takes, tells and keeps notes; stops Raft once this node is found to have forgotten.
+pub(crate) async fn run(inner: Weak<Inner>) {
+    let (mut kept, mut turns) = (Notes::new(), 0);
+    while let Some(group) = inner.upgrade() {
+        let (turn, known) = (sleep(&*group.host.clock, TURN), &group.acknowledged);
+        let followers = take_notes(&group);
+        let mut notes = known.notes().clone();
+        let forgotten = known.forgotten.get();
+        match forgotten {
+            // The next start refuses by itself, whoever is there to tell.
+            Some(id) => drop(notes.insert(group.me, *id)),
+            None => drop(join_all(followers.into_iter().map(|to| tell(&group, to, &notes))).await),
+        }
+        turns = (turns + 1) % KEEP_TURNS;
+        if (turns == 0 || forgotten.is_some()) && notes != kept {
+            match known.keep(notes.clone()).await {
+                Ok(()) => kept = notes,
+                Err(e) => tracing::warn!(error = %e, "what members have acknowledged is not kept here"),
+            }
+        }
+        if forgotten.is_some() {
+            // However it ends, `Group::failed` says why.
+            let _ = group.raft.shutdown().await;
+            return;
+        }
+        drop(group);
+        turn.await;
+    }
+}
+
+/// Returns the members that have followed this node in its office; they have had their say about its log.
+fn take_notes(group: &Inner) -> Vec<NodeId> {
+    let metrics = group.raft.metrics().borrow_watched().clone();
+    let matched = metrics.replication.iter().flatten();
+    let taken: Notes = matched
+        .filter_map(|(node, id)| Some((*node, id.min(&metrics.last_applied).as_ref()?.into())))
+        .collect();
+    let followers = taken.keys().copied().filter(|node| *node != group.me).collect();
+    group.acknowledged.note(taken);
+    let membership = metrics.membership_config.membership();
+    // Before Raft's first turn there are no members.
+    if membership.nodes().next().is_some() {
+        group.acknowledged.notes().retain(|node, _| membership.get_node(node).is_some());
+    }
+    followers
+}
+
+async fn tell(group: &Inner, to: NodeId, notes: &Notes) {
+    let parts = vec![codec::encode(&WireAcknowledged(notes.clone()))];
+    let request = Request { method: methods::ACKNOWLEDGED, group: group.group, epoch: group.epoch, parts };
+    // Who misses this hears the next.
+    let _ = group.rpc.call(to, Lane::Unary, request, TURN).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use uuid::Uuid;
+
+    use super::*;
+
+    #[test]
+    fn the_file_is_written_as_ever_and_believed_only_if_whole_and_of_this_store() {
+        let store = StoreId(Uuid::from_u128(7));
+        let file =
+            encode(store, &WireAcknowledged([(NodeId(2), WireLogId { term: 299, index: 900 })].into()));
+        benteng_host::golden::hold("acknowledged", 1, &[("file".into(), file.to_vec())], &|_, bytes| {
+            Ok(encode(store, &decode(store, bytes)?).to_vec())
+        });
+        assert!(decode(StoreId(Uuid::from_u128(8)), &file).is_err());
+        for at in 0..file.len() {
+            let mut flipped = file.to_vec();
+            flipped[at] ^= 1;
+            assert!(decode(store, &flipped).is_err() && decode(store, &file[..at]).is_err(), "byte {at}");
+        }
+    }
+}
