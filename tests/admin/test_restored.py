@@ -6,6 +6,7 @@ import signal
 import subprocess
 
 import pytest
+from botocore.exceptions import ClientError
 from processes import Site, until
 
 BODY = os.urandom(300_000)
@@ -35,8 +36,19 @@ def restore(node):
     node.data_dir.with_suffix(".copy").rename(node.data_dir)
 
 
-def write(node, key):
-    node.s3().put_object(Bucket="arsip", Key=key, Body=BODY)
+def answer(call, **arguments):
+    """Waits out an election."""
+    def ask():
+        try:
+            return call(Bucket="arsip", **arguments)
+        except ClientError as error:
+            assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 503, error
+
+    return until("an answer", ask)
+
+
+def write(node, key, body=BODY):
+    answer(node.s3().put_object, Key=key, Body=body)
 
 
 def write_until_noted(node, witness):
@@ -44,7 +56,7 @@ def write_until_noted(node, witness):
     file, seen = witness.data_dir / "raft.acknowledged", set()
 
     def is_noted():
-        node.s3().put_object(Bucket="arsip", Key="small", Body=b"s")
+        write(node, "small", b"s")
         seen.add(file.read_bytes() if file.exists() else None)
         return len(seen) > 2
 
@@ -59,7 +71,7 @@ def start(*nodes):
 
 
 def holds(node, key):
-    return node.s3().get_object(Bucket="arsip", Key=key)["Body"].read() == BODY
+    return answer(node.s3().get_object, Key=key)["Body"].read() == BODY
 
 
 def is_refused(node):
