@@ -103,6 +103,14 @@ groups:
         annotations:
           summary: "The state of node {{ $labels.instance }} is damaged, and not mended yet"
           runbook: ops/runbooks/damage.md
+      - alert: BentengReplicasDiffer
+        expr: >-
+          benteng_objects_rows_differing > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Node {{ $labels.instance }} differs from other replicas in {{ $value }} rows"
+          runbook: ops/runbooks/replicas-differ.md
       - alert: BentengScrubLate
         expr: >-
           benteng_objects_scrub_finished_seconds_ago > benteng_scrub_period_seconds + 86400
@@ -155,6 +163,16 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} applies {{ $value }} entries behind its log"
+          runbook: ops/runbooks/log-grows.md
+      # By time, not by entries: a quiet site writes few.
+      - alert: BentengReplicaLags
+        expr: >-
+          benteng_raft_applied_log_index < on (job) group_left max by (job) (benteng_raft_applied_log_index offset 5m)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has not applied what another node had five minutes ago"
           runbook: ops/runbooks/log-grows.md
       - alert: BentengClocksApart
         expr: >-

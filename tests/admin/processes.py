@@ -7,6 +7,7 @@ import signal
 import ssl
 import subprocess
 import time
+import urllib.error
 import urllib.request
 
 import boto3
@@ -25,6 +26,19 @@ def until(what, condition, patience=120):
             return value
         assert time.monotonic() < end, f"{what} did not come; last seen: {value!r}"
         time.sleep(0.25)
+
+
+def page(node, path):
+    """What a node answers there, whatever the status; nothing while its door is closed."""
+    login = {"Authorization": "Bearer {access_key_id}:{secret_access_key}".format(**node.site.key)}
+    try:
+        answer = urllib.request.urlopen(urllib.request.Request(node.url + path, headers=login), timeout=30)
+    except urllib.error.HTTPError as refused:
+        answer = refused
+    except OSError:
+        return ""
+    with answer:
+        return answer.read().decode()
 
 
 class Node:

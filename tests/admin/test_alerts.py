@@ -18,6 +18,7 @@ AUTHORITY = 'benteng_certificate_expires_seconds{certificate="authority",}'
 DOOR = 'benteng_certificate_expires_seconds{certificate="door",}'
 SCRUBBED = "benteng_objects_scrub_finished_seconds_ago{}"
 PERIOD = "benteng_scrub_period_seconds{}"
+APPLIED, APPLIED_ELSEWHERE = "benteng_raft_applied_log_index{}", 'benteng_raft_applied_log_index{node="b",}'
 GUESSES = "0+60x40 2400x400"
 
 # What fires at minute 35, if anything, and the series of one node, a sample a minute. At minute 420 all is over.
@@ -27,6 +28,9 @@ CASES = {
     "no leader": ("BentengNoLeader", {"benteng_raft_knows_leader{}": "0x40 1x400"}),
     "one node hears none": ("BentengNodeCutOff", {"benteng_raft_knows_leader{}": "0x40 1x400", 'benteng_raft_knows_leader{node="b",}': "1x440"}),
     "a snapshot without room": ("BentengSnapshotWaitsForRoom", {"benteng_raft_snapshot_lacks_bytes{}": "5000000x40 0x400"}),
+    "a replica stands still": ("BentengReplicaLags", {APPLIED: "0x40 41+1x400", APPLIED_ELSEWHERE: "0+1x440"}),
+    "a replica is scraped a minute earlier": (None, {APPLIED: "0+90000x440", APPLIED_ELSEWHERE: "90000+90000x440"}),
+    "rows that differ": ("BentengReplicasDiffer", {"benteng_objects_rows_differing{}": "0x30 3x20 0x400"}),
     "a log that nobody takes": ("BentengLogLinesLost", {"benteng_log_lines_lost_total{}": "0x32 9x400"}),
     "guesses at http alone": ("BentengLoginsRefused", {HTTP: GUESSES}),
     "guesses at sql alone": ("BentengLoginsRefused", {SQL: GUESSES}),

@@ -10,15 +10,13 @@ import signal
 import struct
 import subprocess
 import sys
-import urllib.error
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 from botocore.exceptions import BotoCoreError, ClientError
-from processes import Site, until
+from processes import Site, page, until
 from worn import BLOCK
 
 SIZE = 1400 << 20
@@ -259,19 +257,6 @@ def test_i4_a_scrub_sees_the_device_and_not_the_page_cache(binary, tmp_path, req
             site.whole(3)
             assert scrubbed()["store_rebuilt"] == rebuilt
         assert third.s3().get_object(Bucket="arsip", Key="akta")["Body"].read() == body
-
-
-def page(node, path):
-    """What a node answers there, whatever the status; nothing while its door is closed."""
-    login = {"Authorization": "Bearer {access_key_id}:{secret_access_key}".format(**node.site.key)}
-    try:
-        answer = urllib.request.urlopen(urllib.request.Request(node.url + path, headers=login), timeout=30)
-    except urllib.error.HTTPError as refused:
-        answer = refused
-    except OSError:
-        return ""
-    with answer:
-        return answer.read().decode()
 
 
 # With the room that the node asks for: the state, and 512 MiB.

@@ -1,13 +1,14 @@
 """Machines are restored from copies of their disks: "An earlier copy" in docs/operations.md."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
 
 import pytest
 from botocore.exceptions import ClientError
-from processes import Site, until
+from processes import Site, page, until
 
 BODY = os.urandom(300_000)
 
@@ -21,12 +22,20 @@ def site(binary, tmp_path):
         yield site
 
 
-def back_up(node):
+def copy_tree(source, target):
+    subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
+
+
+def copy_files(node):
     """Its files at one moment, as a hypervisor takes them."""
     node.process.send_signal(signal.SIGSTOP)
     os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
-    subprocess.run(["cp", "-a", "--sparse=always", node.data_dir, node.data_dir.with_suffix(".copy")], check=True)
+    copy_tree(node.data_dir, node.data_dir.with_suffix(".copy"))
     node.process.send_signal(signal.SIGCONT)
+
+
+def back_up(node):
+    copy_files(node)
     node.site.whole(3)
 
 
@@ -74,12 +83,12 @@ def holds(node, key):
     return answer(node.s3().get_object, Key=key)["Body"].read() == BODY
 
 
-def is_refused(node):
+def is_refused(node, why="an earlier copy"):
     before = len(node.said())
     node.start()
     code = node.process.wait(120)
     node.end()
-    return code == 1 and "an earlier copy" in node.said()[before:]
+    return code == 1 and why in node.said()[before:]
 
 
 def test_s3_an_earlier_copy_makes_no_majority_forget(site):
@@ -123,3 +132,69 @@ def test_a_site_is_restored_from_copies_of_different_times(site):
     site.whole(3)
     third.end(signal.SIGTERM)
     assert holds(first, "between") and holds(second, "between")
+
+
+def test_s3_the_last_node_with_a_write_keeps_it_from_a_site_that_has_forgotten(site):
+    first, second, third = site.nodes.values()
+    third.end()
+    copy_files(second)
+    write(first, "last")
+    write_until_noted(first, first)
+    first.end(signal.SIGTERM)
+    restore(second)
+    # Neither knows better.
+    start(second, third)
+    write(third, "fork")
+    assert is_refused(first, "the leader lacks it")
+    second.end()
+    third.end()
+    site.run("recover", "--accept-loss", "--config", str(first.file), via=first)
+    start(first)
+    assert holds(first, "last")
+
+
+def test_i6_a_scrub_finds_a_replica_of_another_history(binary, tmp_path):
+    """With one voter both histories have the same terms, so Raft takes one log for a prefix of the other."""
+    with Site(binary, tmp_path) as site:
+        first = site.found()
+        site.grown("second")
+        second = site.nodes["second"]
+        first.s3().create_bucket(Bucket="arsip")
+        scrubbed = lambda: [line["scrub"] for line in site.json("scrub", "run", "--wait")["nodes"]]
+        assert all(scrub["rows_differing"] == 0 and scrub["rows_compared_seconds"] is not None for scrub in scrubbed())
+
+        def history(key, commands=0):
+            """From the copies on, until the site has applied more than so many. Returns how many it has."""
+            for node in (first, second):
+                shutil.rmtree(node.data_dir, ignore_errors=True)
+                copy_tree(node.data_dir.with_suffix(".copy"), node.data_dir)
+            start(first, second)
+            applied = lambda: site.json("site", "status")["sequence"]
+            until("a longer log", lambda: write(second, key, b"s") or applied() > commands)
+            reached = applied()
+            for node in (second, first):
+                node.end(signal.SIGTERM)
+                (node.data_dir / "raft.acknowledged").unlink(missing_ok=True)
+            return reached
+
+        for node in (second, first):
+            node.end(signal.SIGTERM)
+            node.data_dir.rename(node.data_dir.with_suffix(".copy"))
+        commands = history("here")
+        second.data_dir.rename(tmp_path / "other")
+        history("there", commands + 20)
+        shutil.rmtree(second.data_dir)
+        (tmp_path / "other").rename(second.data_dir)
+        start(first, second)
+        assert [answer(node.s3().list_objects_v2, Prefix="here")["KeyCount"] for node in (first, second)] == [0, 1]
+        site.whole(2)
+
+        assert all(scrub["rows_differing"] for scrub in scrubbed()), "of two, either may be right"
+        assert "DIFFER" in site.run("scrub", "status") and "rows of second" in site.run("site", "doctor", code=1)
+        assert site.json("site", "status")["health"] != "healthy"
+        until("the metric", lambda: re.search(r"(?m)^benteng_objects_rows_differing [1-9]", page(second, "/metrics")))
+
+        second.end()
+        site.run("node", "remove", "second", "--accept-one-voter")
+        site.add("third")
+        until("alike rows", lambda: all(one["rows_differing"] == 0 and one["rows_compared_seconds"] is not None for one in scrubbed()))

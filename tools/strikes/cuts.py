@@ -18,7 +18,7 @@ LIMITS = "[limits]\nworkers = 1\nkv_cache_mib = 32\nkv_write_buffer_mib = 8\nreq
 CHURN = ("--size", "8KiB", "--concurrency", "16", "--seconds", "600", "--prefix", "churn/", "--keep")
 VERIFY_EVERY = 10
 RESUME_MAX, HEAL_MAX, SCRUB_MAX = 60.0, 600.0, 1800.0
-DAMAGE = ("damaged_found", "log_damaged_found", "store_rebuilt")
+DAMAGE = ("damaged_found", "log_damaged_found", "store_rebuilt", "rows_differing")
 
 
 def run(binary, folder, options, draw):

@@ -3,6 +3,7 @@
 import signal, time
 
 from .load import Load
+from .replicas import alike
 from .site import Site
 
 # Kills between two looks at everything that was written.
@@ -32,7 +33,7 @@ def run(binary, folder, options, draw):
             print(f"{len(done)} of {len(done) + len(plan)} kills, {load.acknowledged} writes acknowledged, {load.read} reads, "
                   f"{len(breaches)} breaches", flush=True)
         return (f"{done.count('one')} kills of one node, {done.count('all')} of all, {load.acknowledged} writes acknowledged, "
-                f"{load.read} reads"), breaches
+                f"{load.read} reads"), breaches + alike(site)
     finally:
         site.stop()
 

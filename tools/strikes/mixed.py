@@ -4,6 +4,7 @@ import json, signal, subprocess, time, urllib.error, urllib.request
 
 from .cluster import Cluster
 from .load import Load
+from .replicas import alike
 from .s3 import S3
 
 WHOLE_MAX = 180
@@ -115,6 +116,9 @@ def run(binary, folder, options, draw):
         time.sleep(TURN)
         load.stop()
         breaches += load.verdict()
+        # Both releases have applied the same commands.
+        cluster.binary = binary
+        breaches += alike(cluster)
         return (f"{len(steps)} restarts with another release under load, {load.acknowledged} writes acknowledged, "
                 f"{load.read} reads through nodes of both, longest wait for a write {paused:.1f} s"), breaches
     finally:

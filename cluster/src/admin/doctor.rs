@@ -39,6 +39,7 @@ pub(super) fn report(status: &SiteStatus, own: Option<Finding>, lost: Option<&st
     ];
     findings.extend(status.nodes.iter().filter_map(disk).chain(own));
     findings.extend(status.nodes.iter().filter_map(behind));
+    findings.extend(status.nodes.iter().filter_map(differs));
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
     let well = findings.iter().all(|finding| finding.level != Level::Problem);
     DoctorReport { well, findings }
@@ -87,6 +88,14 @@ fn behind(node: &NodeStatus) -> Option<Finding> {
     let advice = "stop no node meanwhile; after an outage it catches up by itself, else see its log";
     (node.commands_behind > 0)
         .then(|| finding(Level::Warning, &format!("replica of {}", node.name), message, advice))
+}
+
+/// What a scrub has found beside other replicas (I6).
+fn differs(node: &NodeStatus) -> Option<Finding> {
+    let rows = node.scrub.as_ref()?.rows_differing;
+    let message = format!("{rows} differ from other replicas'");
+    let advice = "its answers may be wrong, or it alone has some writes: wipe nothing, and follow ops/runbooks/replicas-differ.md";
+    (rows > 0).then(|| finding(Level::Problem, &format!("rows of {}", node.name), message, advice))
 }
 
 /// The one line of truth: what is short of copies, and when it ends.

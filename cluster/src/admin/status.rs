@@ -103,7 +103,7 @@ fn age(since: SiteTime, now: SiteTime) -> u64 {
 /// How the scrub of a node stands at site time `now`; `None` if it does not answer.
 pub(super) fn scrub(view: &NodeView, now: SiteTime) -> Option<NodeScrub> {
     let report = view.report.as_ref()?;
-    let scrub = &report.scrub;
+    let (scrub, rows) = (&report.scrub, view.vitals.unwrap_or_default().rows);
     Some(NodeScrub {
         passes: scrub.ended,
         started: scrub.started.map(rfc3339),
@@ -119,6 +119,8 @@ pub(super) fn scrub(view: &NodeView, now: SiteTime) -> Option<NodeScrub> {
         log_damaged_found: scrub.log_found,
         log_damaged: scrub.log_damaged,
         store_rebuilt: scrub.store_given_up,
+        rows_differing: rows.differing,
+        rows_compared_seconds: rows.ended.map(|at| age(at, now)),
         asked: scrub.asked,
     })
 }

@@ -91,9 +91,11 @@ fn status_table(status: &ScrubStatus) -> String {
         "segments",
         "log",
         "state",
+        "rows",
     ];
     format!(
-        "{}\nEvery byte is read again within {}. Segments, log: found damaged, and mended; state: how often it was built anew.\n",
+        "{}\nEvery byte is read again within {}. Segments, log: found damaged, and mended; state: how often it was built anew; \
+         rows: beside other replicas.\n",
         table(&header, &rows),
         duration(status.period_seconds)
     )
@@ -102,7 +104,7 @@ fn status_table(status: &ScrubStatus) -> String {
 fn row(line: &ScrubLine) -> Vec<String> {
     let name = [line.node.to_string(), plain(&line.name)];
     let Some(scrub) = &line.scrub else {
-        let unknown = ["no answer", "?", "?", "?", "?", "?", "?", "?", "?", "?"].map(str::to_owned);
+        let unknown = ["no answer", "?", "?", "?", "?", "?", "?", "?", "?", "?", "?"].map(str::to_owned);
         return name.into_iter().chain(unknown).collect();
     };
     let NodeScrub { scrubbed_bytes, total_bytes, damaged_found, repaired, quarantined, .. } = scrub;
@@ -116,6 +118,11 @@ fn row(line: &ScrubLine) -> Vec<String> {
         (None, _) => "-",
     };
     let last = scrub.last_finished_seconds.map_or("never".to_owned(), |ago| format!("{} ago", duration(ago)));
+    let rows = match (scrub.rows_differing, scrub.rows_compared_seconds) {
+        (0, None) => "not compared".to_owned(),
+        (0, Some(ago)) => format!("alike {} ago", duration(ago)),
+        (rows, _) => format!("{rows} DIFFER"),
+    };
     let rest = [
         pass.to_owned(),
         bytes(*scrubbed_bytes),
@@ -127,6 +134,7 @@ fn row(line: &ScrubLine) -> Vec<String> {
         scrub.segments_damaged_found.to_string(),
         log,
         scrub.store_rebuilt.to_string(),
+        rows,
     ];
     name.into_iter().chain(rest).collect()
 }

@@ -3,6 +3,7 @@
 //!
 //! The leader notes for each member the last entry that is both committed and acknowledged by it: no leader ever cuts that
 //! one off. All keep these notes in a file. A node that hears of an entry of its own which it lacks takes no further part.
+//! Nor does one whose leader lacks it: the others have forgotten, and its disks may be the last that have those writes.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,11 +18,12 @@ use benteng_rpc::{Lane, Request};
 use bytes::Bytes;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
+use openraft::raft::AppendEntriesRequest;
 
 use crate::group::{GroupOptions, Inner};
 use crate::log::LogStore;
 use crate::state::State;
-use crate::types::LogId;
+use crate::types::{LogId, Types};
 use crate::wire::{WireAcknowledged, WireLogId};
 use crate::{Error, Result, methods};
 
@@ -45,6 +47,8 @@ pub(crate) struct Acknowledged {
     notes: Mutex<Notes>,
     /// The entry that this node was found to lack.
     forgotten: OnceLock<WireLogId>,
+    /// The entry that its leader was found to lack.
+    forked: OnceLock<WireLogId>,
 }
 
 impl Acknowledged {
@@ -62,6 +66,7 @@ impl Acknowledged {
             name: format!("{}.acknowledged", options.dir.file_name().unwrap_or_default().display()),
             notes: Mutex::default(),
             forgotten: OnceLock::new(),
+            forked: OnceLock::new(),
         };
         if options.alone.is_some() {
             // The operator has accepted the loss, and ids that only lost entries gave out are given out again (S7).
@@ -93,8 +98,32 @@ impl Acknowledged {
         Ok(())
     }
 
-    /// Errors: what to do, if this node was found to have forgotten.
+    /// Holds a leader's entries to the note about this node. Raft would cut that entry off or, if it is applied, pass over
+    /// the leader's and go on with another state than all others. Errors: as [`Acknowledged::verdict`].
+    pub(crate) fn admit(&self, request: &AppendEntriesRequest<Types>) -> std::result::Result<(), String> {
+        let own = self.notes().get(&self.me).copied();
+        let mut ids = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
+        if let Some(own) = own
+ && ids.any(|id| !fit_one_log(own, id.into()))
+ // A leader of the past may lack it, and Raft refuses that one.
+ && self.log.vote().is_some_and(|vote| vote.leader_id.term <= request.vote.leader_id.term)
+ && !planted(Bug::ForkFollowed)
+        {
+            self.forked.get_or_init(|| own);
+        }
+        self.verdict()
+    }
+
+    /// Errors: what to do, if this node or its leader was found to have forgotten.
     pub(crate) fn verdict(&self) -> std::result::Result<(), String> {
+        if let Some(WireLogId { term, index }) = self.forked.get() {
+            return Err(format!(
+                "S3: log index {index} was committed in term {term}, and the leader lacks it: the site has gone on from \
+                 older disks. Node {} takes no part in that, and may have the last copy of acknowledged writes. Wipe \
+                 nothing, and read \"An earlier copy\" in docs/operations.md",
+                self.me
+            ));
+        }
         let (me, Some(WireLogId { term, index })) = (self.me, self.forgotten.get()) else { return Ok(()) };
         Err(format!(
             "S3: node {me} has acknowledged log index {index} in term {term}, and its log lacks that: its disks are an \
@@ -140,6 +169,11 @@ impl Acknowledged {
     }
 }
 
+/// Terms never fall along a log.
+fn fit_one_log(a: WireLogId, b: WireLogId) -> bool {
+    a.term == b.term || a.term.cmp(&b.term) == a.index.cmp(&b.index)
+}
+
 fn encode(store: StoreId, notes: &WireAcknowledged) -> Bytes {
     small_file::summed(&[store.0.as_bytes(), &codec::encode(notes)[..]].concat())
 }
@@ -151,7 +185,7 @@ fn decode(store: StoreId, bytes: &[u8]) -> std::result::Result<WireAcknowledged,
     codec::decode(notes).map_err(|e| e.to_string())
 }
 
-/// Takes, tells and keeps notes; stops Raft once this node is found to have forgotten.
+/// Takes, tells and keeps notes; stops Raft once this node or its leader is found to have forgotten.
 pub(crate) async fn run(inner: Weak<Inner>) {
     let (mut kept, mut turns) = (Notes::new(), 0);
     while let Some(group) = inner.upgrade() {
@@ -171,7 +205,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
                 Err(e) => tracing::warn!(error = %e, "what members have acknowledged is not kept here"),
             }
         }
-        if forgotten.is_some() {
+        if forgotten.is_some() || known.forked.get().is_some() {
             // However it ends, `Group::failed` says why.
             let _ = group.raft.shutdown().await;
             return;

@@ -34,6 +34,8 @@ pub fn message(bytes: &[u8]) {
         versioned::<WireClock>,
         versioned::<AppliedRow>,
         versioned::<WireAcknowledged>,
+        versioned::<WireCompare>,
+        versioned::<WireRowSums>,
     ];
     if let Some(read) = plain.get(usize::from(*which)) {
         read(body);

@@ -14,6 +14,7 @@ mod agreed; // what time it is, as far as a majority of the clocks agrees
 mod alone; // the survivor of a lost majority goes on (S7)
 mod check; // what must hold before Raft may start (S3)
 mod clock; // site time
+mod compare; // replicas compare their rows (I6)
 mod contact; // who answers, by evidence
 mod damage; // what readers of the state met
 mod error; // why a proposal or a read failed
@@ -50,6 +51,7 @@ mod wire; // our encoding of what is stored and sent
 
 pub use benteng_journal::Mark;
 pub use clock::TIME_MADE_UP_MAX;
+pub use compare::Compared;
 pub use error::{Error, Result};
 pub use group::{Group, GroupOptions, GroupStatus, View};
 pub use log::LogScrubbed;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use benteng_host::planted::{Bug, planted};
 use benteng_host::{Host, KvView};
-use benteng_meta::ids::StateSeq;
+use benteng_meta::ids::{CommandId, StateSeq};
 use benteng_meta::{ClockRow, Envelope, Tx, codec, query};
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -13,6 +13,7 @@ use openraft::type_config::alias::SnapshotOf;
 use tokio::sync::watch;
 
 use crate::clock::SiteClock;
+use crate::compare::Markers;
 use crate::log::LogStore;
 use crate::state::{Rows, Standing, State};
 use crate::types::{Applied, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, Types};
@@ -61,6 +62,7 @@ pub(crate) struct Machine {
     log: Option<LogStore>,
     progress: Arc<watch::Sender<Progress>>,
     clock: Arc<SiteClock>,
+    markers: Markers,
 }
 
 impl Machine {
@@ -69,12 +71,17 @@ impl Machine {
         let reached = query::clock(&state.live())?;
         let progress = Arc::new(watch::Sender::new(Progress { next, seq: reached.seq }));
         let clock = Arc::new(SiteClock::new(&*host.clock, reached.now));
-        Ok(Machine { host, state, log, progress, clock })
+        Ok(Machine { host, state, log, progress, clock, markers: Markers::default() })
     }
 
     /// Site time: never behind the stamps of what was applied.
     pub(crate) fn clock(&self) -> Arc<SiteClock> {
         self.clock.clone()
+    }
+
+    /// Entries as of which a view is wanted.
+    pub(crate) fn markers(&self) -> &Markers {
+        &self.markers
     }
 
     /// Tells those who wait, and the clock, how far the state has come.
@@ -130,7 +137,8 @@ impl Machine {
         let mut standing = self.state.standing();
         standing.switched = false;
         let live = self.state.live();
-        let (changes, answers, clock) = match apply_some(&live, batch, &mut standing) {
+        let applied = apply_some(&live, batch, &mut standing, &self.markers);
+        let AppliedSome { changes, answers, clock, marker } = match applied {
             Ok(done) => done,
             Err(benteng_meta::Error::Decode { what, why }) => {
                 return Err(self.not_understood(what, &why).await);
@@ -141,6 +149,12 @@ impl Machine {
         assert_eq!(standing.last, Some(last), "I6: the last entry of a batch is the last applied");
         if let Err(e) = self.state.commit(changes, standing).await {
             return Err(self.write_failed(e).await);
+        }
+        // Without a view its asker is told that the marker was not met.
+        if let Some(marker) = marker
+            && let Ok(rows) = self.state.view()
+        {
+            self.markers.reach(marker, last.index, rows);
         }
         metrics::histogram!("benteng_raft_apply_batch_entries").record(answers.len() as f64);
         self.reached(last.index + 1, &clock);
@@ -169,21 +183,30 @@ fn digest(entry: &Entry) -> u128 {
     u128::from(*entry.log_id.leader_id) << 64 | u128::from(sum)
 }
 
-type AppliedSome = (benteng_host::Batch, Vec<Applied>, ClockRow);
+struct AppliedSome {
+    changes: benteng_host::Batch,
+    answers: Vec<Applied>,
+    clock: ClockRow,
+    /// What the last entry is, if a view is wanted as of it.
+    marker: Option<CommandId>,
+}
 
-/// Applies entries to one transaction over the live rows until that is full, one at least; each has its answer.
+/// Applies entries to one transaction over the live rows until that is full or a marker has come, one at least; each has its answer.
 fn apply_some(
     live: &dyn KvView,
     batch: &[EntryResponder<Types>],
     standing: &mut Standing,
+    markers: &Markers,
 ) -> benteng_meta::Result<AppliedSome> {
     let mut tx = Tx::new(live);
     let (mut commands, mut ahead) = (Vec::with_capacity(batch.len()), Vec::new());
+    let mut marker = None;
     for (entry, _) in batch {
         let command = command(entry)?;
+        marker = command.as_ref().and_then(|command| markers.awaited(command));
         ahead.extend(command.iter().flat_map(benteng_meta::apply::asked_first));
         commands.push(command);
-        if ahead.len() >= AHEAD_ROWS {
+        if ahead.len() >= AHEAD_ROWS || marker.is_some() {
             break;
         }
     }
@@ -200,7 +223,8 @@ fn apply_some(
         }
     }
     let clock = query::clock(&tx)?;
-    Ok((tx.into_batch(), answers, clock))
+    let marker = marker.filter(|_| answers.len() == commands.len());
+    Ok(AppliedSome { changes: tx.into_batch(), answers, clock, marker })
 }
 
 /// The command in an entry, if it holds one. Gateways decode what they are about to propose, so this fails on a
@@ -342,7 +366,8 @@ mod tests {
             batch.push((Entry { log_id, payload }, None));
         }
         let mut standing = Standing::default();
-        let (_, answers, _) = apply_some(&rows, &batch, &mut standing).expect("readable");
+        let answers =
+            apply_some(&rows, &batch, &mut standing, &Markers::default()).expect("readable").answers;
         assert_eq!(answers.len(), usize::from(expected));
         assert_eq!(standing.last.map(|last| last.index), Some(u64::from(expected)));
     }

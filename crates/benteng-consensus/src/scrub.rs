@@ -16,9 +16,9 @@ impl Group {
         self.inner.state.damage().is_met()
     }
 
-    /// Bytes that there are to read, in the log and the ordered store.
+    /// Bytes that there are to read, in the log and the ordered store; that is read once more for its rows (I6).
     pub fn bytes_to_scrub(&self) -> u64 {
-        self.inner.log.bytes().saturating_add(self.inner.state.file_bytes())
+        self.inner.log.bytes().saturating_add(self.inner.state.file_bytes().saturating_mul(2))
     }
 
     /// Reads the log from `mark` on, about `budget` bytes at most.

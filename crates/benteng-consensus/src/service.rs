@@ -18,7 +18,7 @@ use crate::methods::{self, code};
 use crate::network::ANSWER_DEADLINE;
 use crate::types::Types;
 use crate::wire::*;
-use crate::{install, propose, read, timekeeper};
+use crate::{compare, install, propose, read, timekeeper};
 
 type Answered = Result<Bytes, Refusal>;
 
@@ -143,6 +143,14 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
             inner.acknowledged.hear(body(request)?).map_err(|why| stopped(&why))?;
             Ok(codec::encode(&known))
         }
+        methods::EXPECT_MARKER => {
+            compare::expect(inner, from, &body(request)?);
+            Ok(Bytes::new())
+        }
+        methods::ROW_SUMS => {
+            let sums = compare::sums(inner, from, body(request)?).await;
+            Ok(codec::encode(&sums.map_err(|why| stopped(&why))?))
+        }
         other => Err(Refusal::new(code::UNKNOWN_METHOD, format!("method {other} is unknown here"))),
     }
 }
@@ -160,6 +168,7 @@ async fn in_time<T>(
 
 async fn append(inner: &Inner, wire: WireAppend) -> Answered {
     let rpc: AppendEntriesRequest<Types> = wire.try_into().map_err(malformed)?;
+    inner.acknowledged.admit(&rpc).map_err(|why| stopped(&why))?;
     let prev = rpc.prev_log_id;
     let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
     let answer = in_time(inner, inner.raft.append_entries(rpc)).await?;
@@ -183,11 +192,13 @@ fn appended(inner: &Inner, result: &StreamAppendResult<Types>) -> Bytes {
 
 /// One replication stream: requests in, answers out, in order.
 async fn replicate(inner: &Inner, inbound: Inbound, outbound: Outbound) {
-    let requests = futures::stream::unfold(inbound, |mut inbound| async move {
+    let known = inner.acknowledged.clone();
+    let requests = futures::stream::unfold((inbound, known), |(mut inbound, known)| async move {
         let bytes = inbound.next().await?.ok()?;
         let wire: WireAppend = codec::decode(&bytes).ok()?;
         let rpc: AppendEntriesRequest<Types> = wire.try_into().ok()?;
-        Some((rpc, inbound))
+        known.admit(&rpc).ok()?;
+        Some((rpc, (inbound, known)))
     });
     let mut answers = Box::pin(inner.raft.stream_append(requests.boxed()));
     while let Some(answer) = answers.next().await {

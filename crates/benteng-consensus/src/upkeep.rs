@@ -46,6 +46,7 @@ pub(crate) async fn run(inner: Weak<Inner>) {
         turns += 1;
         report(&group);
         group.sessions.expire();
+        group.machine.markers().expire(group.host.clock.now());
         // What is there at the start was read from the disk.
         if applied.saturating_sub(*flushed.get_or_insert(applied)) >= FLUSH_ENTRIES && turns >= FLUSH_TURNS {
             match group.state.flush().await {

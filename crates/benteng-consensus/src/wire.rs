@@ -398,6 +398,31 @@ pub(crate) struct WireAgreed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireAcknowledged(pub(crate) BTreeMap<NodeId, WireLogId>);
 
+/// Asks for the page of rows that begins at `from`, as of the entry that settles `marker`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WireCompare {
+    pub(crate) marker: CommandId,
+    pub(crate) from: Bytes,
+}
+
+/// A row's first byte, and the CRC-64/NVME of all its plain bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WireRowSum {
+    pub(crate) version: u8,
+    pub(crate) crc: u64,
+}
+
+/// A page of rows as of a log index.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WireRowSums {
+    pub(crate) index: u64,
+    /// Of its keys and values.
+    pub(crate) bytes: u64,
+    pub(crate) rows: BTreeMap<Bytes, WireRowSum>,
+    /// The first key behind it.
+    pub(crate) next: Option<Bytes>,
+}
+
 versioned! {
     WireVote => "vote",
     WireLogId => "log id",
@@ -417,6 +442,8 @@ versioned! {
     WireClock => "clock report",
     WireAgreed => "agreed time",
     WireAcknowledged => "list of acknowledged entries",
+    WireCompare => "request to compare",
+    WireRowSums => "page of checksums",
 }
 
 /// Encodes an entry's payload for the log.

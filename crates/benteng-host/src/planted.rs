@@ -87,6 +87,10 @@ bugs! {
     EarlierCopyBelieved = "S3",
     /// What members have acknowledged is remembered only until the process ends.
     AcknowledgedUnkept = "S3",
+    /// A node follows a leader that lacks what was committed.
+    ForkFollowed = "S3",
+    /// Replicas compare their rows as they are, not as of one entry.
+    LiveRowsCompared = "I6",
     /// A snapshot says where the state stood, and hands out what it became since.
     SnapshotOfLiveRows = "S4",
     /// The log is purged up to a snapshot that was never flushed.

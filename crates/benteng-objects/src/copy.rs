@@ -229,9 +229,10 @@ impl Copies {
         let hung_seconds = parts.get(3).and_then(|part| codec::decode::<wire::Hung>(part).ok()?.0);
         let snapshot_lacks_bytes =
             parts.get(4).and_then(|part| codec::decode::<wire::SnapshotLacks>(part).ok()?.0);
+        let rows = parts.get(5).and_then(|part| codec::decode(part).ok()).unwrap_or_default();
         Ok((
             answer(node, &parts)?,
-            vitals.map(|vitals| Vitals { hung_seconds, snapshot_lacks_bytes, ..vitals }),
+            vitals.map(|vitals| Vitals { hung_seconds, snapshot_lacks_bytes, rows, ..vitals }),
         ))
     }
 

@@ -90,6 +90,7 @@ impl Core {
             certificates_end: (end != i64::MAX).then_some(end),
             hung_seconds: self.hung().map(|waited| waited.as_secs()),
             snapshot_lacks_bytes: self.group.snapshot_lacks_bytes(),
+            rows: self.scrubbing.rows.report(),
         }
     }
 

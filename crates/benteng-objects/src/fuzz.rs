@@ -9,13 +9,14 @@ use benteng_meta::ids::*;
 
 use crate::compare::Digest;
 use crate::scrub::Pass;
+use crate::scrub::rows::Walk;
 use crate::wire::*;
 use crate::{AskedRange, peers, range};
 
 type Read = fn(&[u8]);
 
 /// Messages of other nodes, and what this one keeps in its own form, in the order of [`message`]'s first byte.
-const READERS: [(&str, Read); 17] = [
+const READERS: [(&str, Read); 19] = [
     ("put", versioned::<Put>),
     ("put_answer", versioned::<PutAnswer>),
     ("read", versioned::<crate::wire::Read>),
@@ -33,6 +34,8 @@ const READERS: [(&str, Read); 17] = [
     ("peers", peers::check),
     ("members", versioned::<Members>),
     ("revision", versioned::<Revision>),
+    ("rows_report", versioned::<RowsReport>),
+    ("rows_walk", versioned::<Walk>),
 ];
 
 /// A message of another store, or a file of this one: the first byte says which.
@@ -130,6 +133,9 @@ pub fn messages() -> Vec<Sample> {
     let rpc = [(NodeId(2), "10.0.0.2:7400".to_owned()), (NodeId(300), "b.example:7400".to_owned())];
     add(&mut out, "members", &Members { as_of: StateSeq(130), rpc: rpc.into() });
     add(&mut out, "revision", &Revision::BUCKETS_DELETED_BY_ID);
+    let report = RowsReport { differing: 3, ended: Some(SiteTime(4)) };
+    add(&mut out, "rows_report", &report);
+    add(&mut out, "rows_walk", &Walk { from: "k".into(), differing: 2, report });
     out
 }
 
@@ -157,6 +163,8 @@ fn again(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
         "peers" => peers::again(bytes),
         "members" => plain::<Members>(bytes),
         "revision" => plain::<Revision>(bytes),
+        "rows_report" => plain::<RowsReport>(bytes),
+        "rows_walk" => plain::<Walk>(bytes),
         other => Err(format!("nobody reads {other}")),
     }
 }

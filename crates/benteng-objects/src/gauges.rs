@@ -27,6 +27,7 @@ pub(crate) fn set(core: &Core) -> Result<()> {
         ("benteng_objects_chunks_quarantined", crate::heal::to_mend(core).len() as f64),
         ("benteng_objects_scrub_bytes", scrub.bytes as f64),
         ("benteng_objects_scrub_bytes_total", scrub.total as f64),
+        ("benteng_objects_rows_differing", core.scrubbing.rows.report().differing as f64),
     ];
     for (name, value) in gauges {
         metrics::gauge!(name).set(value);

@@ -90,4 +90,4 @@ pub use pace::{BODY_RATE_MIN, Pace};
 pub use recover::recover;
 pub use snapshot::{File, Snapshot};
 pub use status::{NodeView, SiteStatus};
-pub use wire::{Report, ScrubReport, Vitals};
+pub use wire::{Report, RowsReport, ScrubReport, Vitals};

@@ -1,8 +1,9 @@
 //! Reads every stored byte again within its time, or now if somebody asks for it (I4): the chunks, the Raft log, the
 //! ordered store. Chunks that fail their checksums are queued for repair; log and store are mended by the group
-//! (`benteng_consensus`). Where a pass stands outlives the process.
+//! (`benteng_consensus`). In the end rows are compared with other replicas (I6). Where a pass stands outlives the process.
 
 mod pace; // how much is read when
+pub(crate) mod rows; // this replica beside the others
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -44,6 +45,8 @@ enum Part {
     Log(#[serde(with = "whole")] Mark),
     /// The ordered store.
     Store,
+    /// Its rows, beside another replica's.
+    Rows,
 }
 
 /// Of a mark, only the last segment that was read to its end outlives the process.
@@ -155,6 +158,7 @@ pub(crate) struct Scrubbing {
     /// Grows with each pass that is asked for: a slice of an older one does not count any more.
     asked: AtomicU64,
     wake: Notify,
+    pub(crate) rows: rows::Comparing,
 }
 
 impl Scrubbing {
@@ -226,6 +230,7 @@ fn total(core: &Core) -> u64 {
 /// Scrubs for ever.
 pub(crate) async fn run(core: Arc<Core>) {
     recall(&core);
+    rows::recall(&core);
     alive(&core).await;
     let now = core.group.site_time();
     if core.scrubbing.change(|pass| pass.date_first(now))
@@ -269,19 +274,19 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// Goes on where an earlier process was.
 fn recall(core: &Core) {
-    match core.copies.disk().note(NOTE) {
-        Ok(Some(note)) => match codec::decode::<Pass>(&note) {
-            // What was asked for before the process ended is done, and what may have been asked for behind it.
-            Ok(kept) => core.scrubbing.change(|pass| {
-                if !pass.asked {
-                    *pass = Pass { again: kept.asked, ..kept };
-                }
-            }),
-            Err(e) => tracing::warn!(error = %e, "where the scrub stood is not known; it begins anew"),
-        },
-        Ok(None) => {}
-        Err(e) => tracing::warn!(error = %e, "where the scrub stood is not known; it begins anew"),
-    }
+    let Some(kept) = noted::<Pass>(core, NOTE) else { return };
+    // What was asked for before the process ended is done, and what may have been asked for behind it.
+    core.scrubbing.change(|pass| {
+        if !pass.asked {
+            *pass = Pass { again: kept.asked, ..kept };
+        }
+    });
+}
+
+fn noted<T: Versioned>(core: &Core, name: &str) -> Option<T> {
+    let unknown = |error: String| tracing::warn!(error, "where the scrub stood is not known; it begins anew");
+    let note = core.copies.disk().note(name).map_err(|e| unknown(e.to_string())).ok()??;
+    codec::decode(&note).map_err(|e| unknown(e.to_string())).ok()
 }
 
 fn standing(core: &Core) -> Standing {
@@ -316,6 +321,7 @@ async fn slice(core: &Core, budget: u64, rests: u32) -> Result<(), CopyError> {
             Part::Segments(mark) => segments(core, mark, left.min(STEP), asked).await?,
             Part::Log(mark) => log(core, mark, left.min(STEP), asked).await?,
             Part::Store => store(core, left, asked).await?,
+            Part::Rows => compare(core, asked).await?,
         };
         metrics::counter!("benteng_objects_scrubbed_bytes_total").increment(step.bytes);
         left = left.saturating_sub(step.bytes);
@@ -411,6 +417,16 @@ async fn read_store(core: &Core, budget: u64) -> Result<(u64, bool), CopyError> 
 
 async fn store(core: &Core, budget: u64, asked: u64) -> Result<Step, CopyError> {
     let (bytes, ended) = read_store(core, budget).await?;
+    Ok(advance(core, asked, bytes, |pass| {
+        if ended {
+            pass.part = Part::Rows;
+            core.scrubbing.rows.begin(pass.asked);
+        }
+    }))
+}
+
+async fn compare(core: &Core, asked: u64) -> Result<Step, CopyError> {
+    let (bytes, ended) = rows::step(core).await?;
     let now = core.group.site_time();
     Ok(advance(core, asked, bytes, |pass| {
         if ended {

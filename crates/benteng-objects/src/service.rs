@@ -150,6 +150,7 @@ async fn answer(core: &Core, from: NodeId, request: Request) -> Result<Vec<Bytes
             codec::encode(&Revision::KNOWN),
             codec::encode(&wire::Hung(core.vitals().hung_seconds)),
             codec::encode(&wire::SnapshotLacks(core.group.snapshot_lacks_bytes())),
+            codec::encode(&core.scrubbing.rows.report()),
         ]),
         other => Err(bad(format!("there is no method {other}"))),
     }

@@ -209,6 +209,9 @@ fn findings(status: &SiteStatus) -> Said {
             said.harm
                 .push(format!("node {} ({}) is {} commands behind", node.node, node.row.name, node.behind));
         }
+        if let Some(rows) = node.vitals.map(|vitals| vitals.rows.differing).filter(|rows| *rows > 0) {
+            said.harm.push(format!("node {} differs from other replicas in {rows} rows", node.node));
+        }
         if report.quarantined > 0 {
             said.harm.push(format!("node {} keeps {} damaged chunks apart", node.node, report.quarantined));
         }
@@ -393,7 +396,9 @@ async fn reports(
     let members = rows.iter().filter(|(_, row)| row.state != NodeState::Removed);
     let ask = members.map(|(node, _)| async move {
         if *node == core.me {
-            return (*node, Some((core.report(), Some(core.vitals()))));
+            // `due` was read from its own rows, which are written before its progress is told.
+            let own = core.report();
+            return (*node, Some((Report { applied: own.applied.max(due), ..own }, Some(core.vitals()))));
         }
         let (clock, mut last) = (&*core.host.clock, None);
         let until = clock.now() + KEEP_UP;

@@ -27,7 +27,8 @@ pub(crate) mod method {
     pub(crate) const STAT: u16 = 103;
     /// [`super::Forget`] -> nothing.
     pub(crate) const FORGET: u16 = 104;
-    /// Nothing -> [`super::Report`], [`super::Vitals`], [`benteng_meta::Revision`], [`super::Hung`], [`super::SnapshotLacks`].
+    /// Nothing -> [`super::Report`], [`super::Vitals`], [`benteng_meta::Revision`], [`super::Hung`], [`super::SnapshotLacks`],
+    /// [`super::RowsReport`].
     pub(crate) const REPORT: u16 = 105;
     /// Nothing -> [`super::ScrubBegun`].
     pub(crate) const SCRUB: u16 = 106;
@@ -179,6 +180,18 @@ pub struct Vitals {
     /// What must be freed at least, if a snapshot waits for room. On the wire a part of its own.
     #[serde(skip)]
     pub snapshot_lacks_bytes: Option<u64>,
+    /// Whether its rows are those of the others. On the wire a part of its own.
+    #[serde(skip)]
+    pub rows: RowsReport,
+}
+
+/// What a node has found when it compared its rows with other replicas' (I6): the sixth part of a report.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RowsReport {
+    /// Rows about which no majority of those who answered agreed with it.
+    pub differing: u64,
+    /// When all rows had last been compared; `None`: never.
+    pub ended: Option<SiteTime>,
 }
 
 /// [`Vitals::hung_seconds`]: the fourth part of a report, which older builds neither send nor read.
@@ -303,6 +316,7 @@ versioned! {
     Vitals => "store vitals",
     Hung => "wait for a disk",
     SnapshotLacks => "wait for room",
+    RowsReport => "report of rows",
     Members => "list of members",
 }
 
@@ -338,6 +352,7 @@ mod tests {
             certificates_end: None,
             hung_seconds: Some(7),
             snapshot_lacks_bytes: Some(9),
+            rows: RowsReport::default(),
         };
         assert_eq!(hex::encode(codec::encode(&vitals)), "01010100");
         assert_eq!(hex::encode(codec::encode(&Hung(Some(7)))), "010107");

@@ -48,6 +48,7 @@ pub const PROBES: &[&str] = &[
     "proposal_settled",
     "raft_append_durable",
     "raft_vote_durable",
+    "rows_compared",
     "rpc_dial_failed",
     "rpc_link_dropped",
     "scrub_found_damage",

@@ -16,6 +16,7 @@ mod mending; // S6: states that rot, on several nodes at once
 mod nth; // J6, O6: the N-th operation fails, for every N
 mod objects; // O: parts, fences, moves, readers, room
 mod raft; // S: votes, leases, start-up checks, damage
+mod replicas; // I6: replicas compare their rows
 mod restored; // S3: a machine is restored from an earlier copy
 mod room; // J6, I7: a journal that waits for room, a peer that reads nothing
 mod rot; // I4: what rots at rest
@@ -76,6 +77,7 @@ pub fn all() -> Vec<Scenario> {
         objects::ALL,
         honest::ALL,
         members::ALL,
+        replicas::ALL,
         restored::ALL,
         rot::ALL,
         mending::ALL,

@@ -26,6 +26,8 @@ pub(crate) struct Facts {
     damaged: BTreeSet<u128>,
     /// Stores that a script restores from a copy.
     forgetful: BTreeSet<u128>,
+    /// Nodes whose rows a script changes.
+    diverging: BTreeSet<u128>,
     /// Key and nonce -> additional data and plaintext, by their sums.
     sealed: HashMap<u64, u64>,
     broken: Vec<String>,
@@ -60,6 +62,8 @@ impl Facts {
                 }
             }
             "vote_found" | "log_found" if self.forgetful.contains(&of) => {}
+            "rows_differ" if self.diverging.contains(&of) => {}
+            "rows_differ" => self.broken.push(format!("I6: node {of} finds that {value} of its rows differ")),
             "vote_kept" => drop(self.votes.insert(of, value)),
             "vote_found" => self.vote_found(of, value),
             "log_kept" => {
@@ -95,6 +99,11 @@ impl Facts {
             }
             other => self.broken.push(format!("nobody judges facts of the kind {other}")),
         }
+    }
+
+    /// This node may find that its rows are not those of the others.
+    pub(crate) fn may_differ(&mut self, node: u64) {
+        self.diverging.insert(node.into());
     }
 
     fn vote_found(&mut self, store: u128, found: u128) {

@@ -76,6 +76,9 @@ pub(crate) fn messages() -> Vec<Sample> {
     add(&mut out, "read_index_no_quorum", &WireReadIndex::NoQuorum);
     add(&mut out, "clock", &WireClock { wall: -1 });
     add(&mut out, "acknowledged", &WireAcknowledged([(NodeId(1), id(900)), (NodeId(2), id(7))].into()));
+    add(&mut out, "compare", &WireCompare { marker: CommandId::from_random([7; 16]), from: "a".into() });
+    let rows = [("b".into(), WireRowSum { version: 2, crc: u64::MAX - 3 })].into();
+    add(&mut out, "sums", &WireRowSums { index: 900, bytes: 40, rows, next: Some("c".into()) });
     out
 }
 
@@ -109,6 +112,8 @@ pub(crate) fn again(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
         "read" => plain::<WireReadIndex>(bytes),
         "clock" => plain::<WireClock>(bytes),
         "acknowledged" => plain::<WireAcknowledged>(bytes),
+        "compare" => plain::<WireCompare>(bytes),
+        "sums" => plain::<WireRowSums>(bytes),
         "log" => through::<WireLogId, LogId>(bytes),
         "vote" if name == "vote_request" => through::<WireVoteRequest, VoteRequest<Types>>(bytes),
         "vote" if name == "vote_response" => through::<WireVoteResponse, VoteResponse<Types>>(bytes),

@@ -38,6 +38,12 @@ pub struct NodeScrub {
     /// How often the ordered store was found damaged and built anew.
     #[serde(default)]
     pub store_rebuilt: u64,
+    /// Rows of the state in which it differs from other replicas.
+    #[serde(default)]
+    pub rows_differing: u64,
+    /// Seconds since all its rows had been compared with another replica's; absent if they never were.
+    #[serde(default)]
+    pub rows_compared_seconds: Option<u64>,
     /// Whether the pass under way was asked for: it goes at the full rate.
     pub asked: bool,
 }

@@ -1,6 +1,7 @@
 //! A machine is restored from an earlier copy of its disks (S3, decision 0051).
 
 use benteng_host::planted::Bug;
+use benteng_meta::ids::NodeId;
 
 use super::Scenario;
 use super::journal::small_log;
@@ -19,6 +20,7 @@ pub(super) const ALL: &[Scenario] = &[
     ),
     Scenario::new("s3_an_earlier_copy_of_the_only_voter", &[], of_the_only_voter)
         .with(|| Plan { founders: 2, ..Plan::calm() }),
+    Scenario::new("s3_the_last_true_log_follows_no_fork", &[Bug::ForkFollowed], follows_no_fork),
 ];
 
 /// A copy of `node` while it runs. Then a write that it lacks, and time for all to keep their notes.
@@ -91,6 +93,32 @@ fn is_no_half_of_a_majority(stage: &mut Stage) -> Played {
     stage.boot(away)?;
     is_found_out(stage, victim)?;
     stage.boot(leader)?;
+    stage.reads(away, "akta", 2)
+}
+
+/// A copy elects a node that was away since before it was taken. Else the third gives up what only it still has.
+fn follows_no_fork(stage: &mut Stage) -> Played {
+    let (keeper, victim, away) = stage.followers()?;
+    stage.put(keeper, "akta", 1, 20)?;
+    stage.converges()?;
+    stage.cut_power(away);
+    let earlier = copy(stage, victim)?;
+    stage.cut_power(keeper);
+    stage.probes.facts(|facts| facts.forget_applied());
+    restore(stage, victim, earlier)?;
+    stage.boot(away)?;
+    stage.put(away, "akta", 2, 20)?;
+    // A copy that leads is found out as soon as it calls.
+    if stage.leader()? == victim {
+        let group = stage.node(victim)?.group().clone();
+        stage.run(async move { group.hand_over(NodeId(away)).await })?.map_err(|e| e.to_string())?;
+    }
+    stage.watch.expected.insert(keeper);
+    stage.boot(keeper)?;
+    match stage.ends(keeper, 20)? {
+        Ending::Returned(Err(why)) if why.contains("the leader lacks it") => stage.kill(keeper),
+        other => broken!("node {keeper} should refuse its leader, but: {other:?}"),
+    }
     stage.reads(away, "akta", 2)
 }
 
