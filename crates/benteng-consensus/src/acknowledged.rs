@@ -104,10 +104,10 @@ impl Acknowledged {
         let own = self.notes().get(&self.me).copied();
         let mut ids = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
         if let Some(own) = own
- && ids.any(|id| !fit_one_log(own, id.into()))
- // A leader of the past may lack it, and Raft refuses that one.
- && self.log.vote().is_some_and(|vote| vote.leader_id.term <= request.vote.leader_id.term)
- && !planted(Bug::ForkFollowed)
+            && ids.any(|id| !fit_one_log(own, id.into()))
+            // A leader of the past may lack it, and Raft refuses that one.
+            && self.log.vote().is_some_and(|vote| vote.leader_id.term <= request.vote.leader_id.term)
+            && !planted(Bug::ForkFollowed)
         {
             self.forked.get_or_init(|| own);
         }

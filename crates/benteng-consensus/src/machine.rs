@@ -191,7 +191,8 @@ struct AppliedSome {
     marker: Option<CommandId>,
 }
 
-/// Applies entries to one transaction over the live rows until that is full or a marker has come, one at least; each has its answer.
+/// Applies entries to one transaction over the live rows until that is full or a marker has come, one at least;
+/// each has its answer.
 fn apply_some(
     live: &dyn KvView,
     batch: &[EntryResponder<Types>],
