@@ -169,6 +169,7 @@ pub(super) fn node(view: &NodeView, now: SiteTime, wall: Wall) -> NodeStatus {
         http: row.doors.http.clone(),
         sql: row.doors.sql.clone(),
         joined: rfc3339(row.joined),
+        joined_seconds: age(row.joined, now),
     }
 }
 

@@ -138,6 +138,9 @@ pub struct NodeStatus {
     pub sql: String,
     /// When it joined, RFC 3339.
     pub joined: String,
+    /// For how many seconds that is past.
+    #[serde(default)]
+    pub joined_seconds: u64,
 }
 
 /// A node's disk and what lies on it.
