@@ -26,8 +26,9 @@ use crate::wire::{WireCompare, WireRowSum, WireRowSums};
 use crate::{methods, propose};
 
 /// A page ends with the row that brings it to so many bytes of keys, which travel, or of keys and values, which are read.
-const PAGE_KEYS: usize = 256 << 10;
-const PAGE_BYTES: u64 = 4 << 20;
+/// Two nodes work on it at once, and so one of every quorum: it must take no longer than a commit does.
+const PAGE_KEYS: usize = 32 << 10;
+const PAGE_BYTES: u64 = 512 << 10;
 /// A replica that takes longer to apply a marker is behind, and not compared.
 const APPLIED: Duration = Duration::from_secs(3);
 const CALL: Duration = Duration::from_secs(10);
@@ -37,6 +38,8 @@ const CALL: Duration = Duration::from_secs(10);
 pub struct Compared {
     /// Bytes of rows that were read here.
     pub bytes: u64,
+    /// How long that took, without the wait for marker and peers.
+    pub read_in: Duration,
     /// Keys about which no more replicas agree with this one, itself included, than disagree.
     pub differing: Vec<Bytes>,
     /// Where the next page begins; `None`: this was the last.
@@ -68,15 +71,15 @@ impl Group {
 async fn round(inner: &Arc<Inner>, from: &Bytes, others: &[NodeId]) -> Result<Compared, String> {
     let marker = CommandId::from_random(inner.command_ids.draw(&*inner.host.random));
     let page = &WireCompare { marker, from: from.clone() };
-    let announce = async |node: NodeId| call(inner, node, methods::EXPECT_MARKER, page).await.map(|_| node);
-    let ready = any(join_all(others.iter().copied().map(announce)).await)?;
-    expect(inner, inner.me, page);
+    let tell = async |node: NodeId| call(inner, node, methods::ANNOUNCE_MARKER, page).await.map(|_| node);
+    let ready = any(join_all(others.iter().copied().map(tell)).await)?;
+    announce(inner, inner.me, page);
     let command = Command::Settle { id: marker, chunks: Vec::new() };
     Box::pin(propose::propose(inner, command, None)).await.map_err(|e| e.to_string())?;
 
     let theirs = join_all(ready.into_iter().map(|node| call(inner, node, methods::ROW_SUMS, page)));
     let (own, theirs) = join(sums(inner, inner.me, page.clone()), theirs).await;
-    let own = own?;
+    let (own, read_in) = own?;
     let judge = move || {
         let read = |answer: Result<Bytes, String>| match codec::decode::<WireRowSums>(&answer?) {
             Ok(sums) if sums.index == own.index => Ok(sums),
@@ -84,7 +87,8 @@ async fn round(inner: &Arc<Inner>, from: &Bytes, others: &[NodeId]) -> Result<Co
             Ok(_) => Err("replicas have met the marker at different entries".to_owned()),
             Err(e) => Err(e.to_string()),
         };
-        Ok(judged(&own, &any(theirs.into_iter().map(read).collect())?))
+        let theirs = any(theirs.into_iter().map(read).collect())?;
+        Ok(Compared { read_in, ..judged(&own, &theirs) })
     };
     let compared = compute(&*inner.host.tasks, "row sums", judge).await.map_err(|e| e.to_string())?;
     compared.inspect(|_| probe("rows_compared"))
@@ -106,22 +110,28 @@ async fn call(inner: &Inner, to: NodeId, method: u16, page: &WireCompare) -> Res
 }
 
 /// `asker` is about to propose the marker.
-pub(crate) fn expect(inner: &Inner, asker: NodeId, page: &WireCompare) {
-    inner.machine.markers().expect(asker, page.marker, inner.host.clock.now());
+pub(crate) fn announce(inner: &Inner, asker: NodeId, page: &WireCompare) {
+    inner.machine.markers().announce(asker, page.marker, inner.host.clock.now());
 }
 
-/// The page as of its marker. Errors: that is not applied in time, or a row cannot be read.
-pub(crate) async fn sums(inner: &Inner, asker: NodeId, page: WireCompare) -> Result<WireRowSums, String> {
+/// The page as of its marker, and how long it took to read. Errors: the marker is not applied in time, or a row cannot be read.
+pub(crate) async fn sums(
+    inner: &Inner,
+    asker: NodeId,
+    page: WireCompare,
+) -> Result<(WireRowSums, Duration), String> {
     let view = timeout(&*inner.host.clock, APPLIED, inner.machine.markers().take(asker, page.marker)).await;
     let (index, rows) =
         view.ok().flatten().ok_or_else(|| format!("node {} has not met the marker", inner.me))?;
     let rows = if planted(Bug::LiveRowsCompared) { Arc::new(inner.state.live()) } else { rows };
+    let began = inner.host.clock.now();
     let read = compute(&*inner.host.tasks, "row sums", move || summed(&*rows, index, &page.from)).await;
-    read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())
+    let sums = read.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
+    Ok((sums, inner.host.clock.now().since(began)))
 }
 
 fn summed(rows: &dyn KvView, index: u64, from: &[u8]) -> benteng_host::Result<WireRowSums> {
-    let (mut page, mut keys) = (WireRowSums { index, bytes: 0, rows: BTreeMap::new(), next: None }, 0);
+    let (mut page, mut keys) = (WireRowSums { index, bytes: 0, rows: Vec::new(), next: None }, 0);
     rows.scan(from, &[], &mut |key, value| {
         let key = Bytes::copy_from_slice(key);
         if keys >= PAGE_KEYS || page.bytes >= PAGE_BYTES {
@@ -131,7 +141,7 @@ fn summed(rows: &dyn KvView, index: u64, from: &[u8]) -> benteng_host::Result<Wi
         keys += key.len();
         page.bytes += (key.len() + value.len()) as u64;
         let crc = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, value);
-        page.rows.insert(key, WireRowSum { version: value.first().copied().unwrap_or(0), crc });
+        page.rows.push((key, WireRowSum { version: value.first().copied().unwrap_or(0), crc }));
         Visit::Continue(())
     })?;
     Ok(page)
@@ -141,13 +151,15 @@ fn summed(rows: &dyn KvView, index: u64, from: &[u8]) -> benteng_host::Result<Wi
 fn judged(own: &WireRowSums, theirs: &[WireRowSums]) -> Compared {
     let pages = || theirs.iter().chain([own]);
     let next = pages().filter_map(|page| page.next.clone()).min();
-    let mut compared = Compared { bytes: own.bytes, differing: Vec::new(), next };
+    let mut compared = Compared { bytes: own.bytes, next, ..Compared::default() };
     if theirs.iter().all(|page| page.rows == own.rows) {
         return compared;
     }
-    let keys: BTreeSet<&Bytes> = pages().flat_map(|page| page.rows.keys()).collect();
+    let by_key = |page: &WireRowSums| page.rows.iter().cloned().collect::<BTreeMap<_, _>>();
+    let (own, all) = (by_key(own), pages().map(by_key).collect::<Vec<_>>());
+    let keys: BTreeSet<&Bytes> = all.iter().flat_map(BTreeMap::keys).collect();
     for key in keys.into_iter().take_while(|key| compared.next.as_ref().is_none_or(|next| *key < next)) {
-        let votes = pages().map(|page| match (own.rows.get(key), page.rows.get(key)) {
+        let votes = all.iter().map(|rows| match (own.get(key), rows.get(key)) {
             // During an upgrade each release writes a row in its own version.
             (Some(mine), Some(other)) if mine.version != other.version => 0,
             (mine, other) if mine == other => 1,

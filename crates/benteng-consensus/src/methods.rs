@@ -13,7 +13,7 @@ pub(crate) const CLOCK: u16 = 10;
 pub(crate) const VOUCH: u16 = 11;
 pub(crate) const STEP_TIME: u16 = 12;
 pub(crate) const ACKNOWLEDGED: u16 = 13;
-pub(crate) const EXPECT_MARKER: u16 = 14;
+pub(crate) const ANNOUNCE_MARKER: u16 = 14;
 pub(crate) const ROW_SUMS: u16 = 15;
 
 /// Refusal codes of this crate.

@@ -143,13 +143,13 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
             inner.acknowledged.hear(body(request)?).map_err(|why| stopped(&why))?;
             Ok(codec::encode(&known))
         }
-        methods::EXPECT_MARKER => {
-            compare::expect(inner, from, &body(request)?);
+        methods::ANNOUNCE_MARKER => {
+            compare::announce(inner, from, &body(request)?);
             Ok(Bytes::new())
         }
         methods::ROW_SUMS => {
-            let sums = compare::sums(inner, from, body(request)?).await;
-            Ok(codec::encode(&sums.map_err(|why| stopped(&why))?))
+            let (sums, _) = compare::sums(inner, from, body(request)?).await.map_err(|why| stopped(&why))?;
+            Ok(codec::encode(&sums))
         }
         other => Err(Refusal::new(code::UNKNOWN_METHOD, format!("method {other} is unknown here"))),
     }

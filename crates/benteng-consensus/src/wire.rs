@@ -418,7 +418,8 @@ pub(crate) struct WireRowSums {
     pub(crate) index: u64,
     /// Of its keys and values.
     pub(crate) bytes: u64,
-    pub(crate) rows: BTreeMap<Bytes, WireRowSum>,
+    /// In the order of their keys.
+    pub(crate) rows: Vec<(Bytes, WireRowSum)>,
     /// The first key behind it.
     pub(crate) next: Option<Bytes>,
 }

@@ -307,6 +307,8 @@ struct Step {
     bytes: u64,
     /// The pass has ended, or another one was asked for.
     over: bool,
+    /// How long it kept this node busy, if that is not how long it took.
+    busy: Option<Duration>,
 }
 
 /// Reads about `budget` bytes, in as many steps as that takes, each with a rest of `rests` times its own time.
@@ -326,8 +328,8 @@ async fn slice(core: &Core, budget: u64, rests: u32) -> Result<(), CopyError> {
         metrics::counter!("benteng_objects_scrubbed_bytes_total").increment(step.bytes);
         left = left.saturating_sub(step.bytes);
         if rests > 0 {
-            let took = core.host.clock.now().since(began);
-            rest(&*core.host.clock, took * rests).await;
+            let busy = step.busy.unwrap_or_else(|| core.host.clock.now().since(began));
+            rest(&*core.host.clock, busy * rests).await;
         }
         if step.over || left == 0 || core.host.clock.now() >= until {
             break;
@@ -345,12 +347,12 @@ async fn keep(core: &Core) -> Result<(), CopyError> {
 fn advance(core: &Core, asked: u64, bytes: u64, change: impl FnOnce(&mut Pass)) -> Step {
     core.scrubbing.change(|pass| {
         if core.scrubbing.asked.load(Ordering::Relaxed) != asked {
-            return Step { bytes, over: true };
+            return Step { bytes, over: true, busy: None };
         }
         let before = pass.ended;
         pass.bytes += bytes;
         change(pass);
-        Step { bytes, over: pass.ended != before }
+        Step { bytes, over: pass.ended != before, busy: None }
     })
 }
 
@@ -426,14 +428,16 @@ async fn store(core: &Core, budget: u64, asked: u64) -> Result<Step, CopyError> 
 }
 
 async fn compare(core: &Core, asked: u64) -> Result<Step, CopyError> {
-    let (bytes, ended) = rows::step(core).await?;
+    let page = rows::step(core).await?;
     let now = core.group.site_time();
-    Ok(advance(core, asked, bytes, |pass| {
-        if ended {
+    let step = advance(core, asked, page.bytes, |pass| {
+        if page.next.is_none() {
             pass.log_ended = Some(now);
             pass.end(now);
         }
-    }))
+    });
+    // It reads each page once more for a peer. To wait for a marker is no work.
+    Ok(Step { busy: Some(2 * page.read_in), ..step })
 }
 
 #[cfg(test)]

@@ -26,7 +26,7 @@ struct Marker {
 pub(crate) struct Markers(watch::Sender<BTreeMap<NodeId, Marker>>);
 
 impl Markers {
-    pub(super) fn expect(&self, asker: NodeId, id: CommandId, now: Mono) {
+    pub(super) fn announce(&self, asker: NodeId, id: CommandId, now: Mono) {
         self.0.send_modify(|all| drop(all.insert(asker, Marker { id, since: now, view: None })));
     }
 

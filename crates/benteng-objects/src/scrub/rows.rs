@@ -83,8 +83,8 @@ pub(super) fn recall(core: &Core) {
     }
 }
 
-/// Compares a page. Returns its bytes, and whether this pass has done with rows.
-pub(super) async fn step(core: &Core) -> Result<(u64, bool), CopyError> {
+/// Compares a page. If it names no next one, this pass has done with rows.
+pub(super) async fn step(core: &Core) -> Result<Compared, CopyError> {
     let comparing = &core.scrubbing.rows;
     let before = comparing.report();
     let page = match next_page(core).await {
@@ -98,7 +98,7 @@ pub(super) async fn step(core: &Core) -> Result<(u64, bool), CopyError> {
         }
         Err(why) => {
             tracing::warn!(why, "rows are not compared with another replica's; the next scrub goes on");
-            return Ok((0, true));
+            return Ok(Compared::default());
         }
     };
     if let Some(first) = page.differing.first() {
@@ -112,7 +112,7 @@ pub(super) async fn step(core: &Core) -> Result<(u64, bool), CopyError> {
         // No power cut ends the alert.
         core.group.flush().await.map_err(|e| CopyError::Failed(e.to_string()))?;
     }
-    Ok((page.bytes, page.next.is_none()))
+    Ok(page)
 }
 
 async fn next_page(core: &Core) -> Result<Option<Compared>, String> {
@@ -137,7 +137,7 @@ mod tests {
         let comparing = Comparing::default();
         let after = |differing: usize, is_last: bool| {
             let (differing, next) = (vec![Bytes::new(); differing], (!is_last).then(|| "k".into()));
-            comparing.walk().advance(&Compared { bytes: 1, differing, next }, SiteTime(1));
+            comparing.walk().advance(&Compared { differing, next, ..Compared::default() }, SiteTime(1));
             comparing.report().differing
         };
         assert_eq!((after(2, false), comparing.report().ended), (2, None));
