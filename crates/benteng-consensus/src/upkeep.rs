@@ -13,11 +13,12 @@ use crate::held::Held;
 
 /// How often it is looked whether the log may be purged.
 const TURN: Duration = Duration::from_secs(1);
-/// What was applied since the state was flushed is replayed at the next start: beyond so many entries it is
-/// flushed, but not more often than each so many turns. So a start replays a thousand entries, or as many
-/// as a busy site applies in ten seconds, and not all that the log keeps.
+/// What was applied since the state was flushed is replayed after a crash: beyond so many entries it is flushed, but
+/// not more often than each so many turns. Every eighth flush starts a merge, however little they held (decision 0053).
 const FLUSH_ENTRIES: u64 = 1000;
-const FLUSH_TURNS: u32 = 10;
+const FLUSH_TURNS: u32 = 60;
+/// Until the first one: else a node that crashes again and again would replay more each time.
+const FIRST_FLUSH_TURNS: u32 = 10;
 /// Each boot begins a segment, however little it writes: beyond this many the older ones are
 /// purged though they hold few entries, so that boots in a row take bounded room (I7).
 const SEGMENTS_MAX: usize = 16;
@@ -35,28 +36,49 @@ struct Purges {
     snapshot: u64,
 }
 
+/// When the state is flushed without a purge.
+struct Flushes {
+    /// The log index of the last one; `None` before the first turn.
+    flushed: Option<u64>,
+    /// Until the next one, at least.
+    turns: u32,
+}
+
+impl Flushes {
+    const AT_START: Flushes = Flushes { flushed: None, turns: FIRST_FLUSH_TURNS };
+
+    fn after(flushed: u64) -> Flushes {
+        Flushes { flushed: Some(flushed), turns: FLUSH_TURNS }
+    }
+
+    /// Counts a turn. Returns whether one is due.
+    fn turn(&mut self, applied: u64) -> bool {
+        self.turns = self.turns.saturating_sub(1);
+        // What is there at the start was read from the disk.
+        applied.saturating_sub(*self.flushed.get_or_insert(applied)) >= FLUSH_ENTRIES && self.turns == 0
+    }
+}
+
 /// Purges whenever the log has grown by half of what is kept, lies in too many segments, or is damaged somewhere.
 pub(crate) async fn run(inner: Weak<Inner>) {
-    let (mut flushed, mut turns, mut purges) = (None, 0, Purges::default());
+    let (mut flushes, mut purges) = (Flushes::AT_START, Purges::default());
     let mut held = Held::default();
     loop {
         let Some(group) = inner.upgrade() else { return };
         let turn = sleep(&*group.host.clock, TURN);
         let applied = group.raft.metrics().borrow_watched().last_applied.map_or(0, |id| id.index);
-        turns += 1;
         report(&group);
         group.sessions.expire();
         group.machine.markers().expire(group.host.clock.now());
-        // What is there at the start was read from the disk.
-        if applied.saturating_sub(*flushed.get_or_insert(applied)) >= FLUSH_ENTRIES && turns >= FLUSH_TURNS {
+        if flushes.turn(applied) {
             match group.state.flush().await {
-                Ok(()) => (flushed, turns) = (Some(applied), 0),
+                Ok(()) => flushes = Flushes::after(applied),
                 Err(e) => tracing::warn!(error = %e, "the state was not flushed; it is tried again"),
             }
         }
         match purge(&group, &mut purges, &mut held).await {
             // The snapshot flushed the state.
-            Ok(Some(snapshot)) => (flushed, turns) = (Some(snapshot), 0),
+            Ok(Some(snapshot)) => flushes = Flushes::after(snapshot),
             Ok(None) => {}
             Err(e) => tracing::warn!(error = %e, "the raft log was not purged; it is tried again"),
         }
@@ -139,4 +161,27 @@ async fn damaged(group: &Inner) -> Result<u64, String> {
         }
     }
     group.log.mend().await.map(|last| last.unwrap_or(0)).map_err(|e| e.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The seconds of the first three minutes in which a node flushes that applies `rate` entries in each.
+    fn flushed_at(rate: u64) -> Vec<u64> {
+        let (mut flushes, mut seconds) = (Flushes::AT_START, Vec::new());
+        for second in 1..=180 {
+            let applied = 50_000 + second * rate;
+            if flushes.turn(applied) {
+                flushes = Flushes::after(applied);
+                seconds.push(second);
+            }
+        }
+        seconds
+    }
+
+    #[test]
+    fn the_state_is_flushed_soon_after_a_start_and_then_once_a_minute_at_most() {
+        assert_eq!([200, 10, 0].map(flushed_at), [vec![10, 70, 130], vec![101], vec![]]);
+    }
 }
