@@ -26,11 +26,12 @@ def copy_tree(source, target):
     subprocess.run(["cp", "-a", "--sparse=always", source, target], check=True)
 
 
-def copy_files(node):
+def copy_files(node, meanwhile=lambda: None):
     """Its files at one moment, as a hypervisor takes them."""
     node.process.send_signal(signal.SIGSTOP)
     os.waitid(os.P_PID, node.process.pid, os.WSTOPPED)
     copy_tree(node.data_dir, node.data_dir.with_suffix(".copy"))
+    meanwhile()
     node.process.send_signal(signal.SIGCONT)
 
 
@@ -134,10 +135,23 @@ def test_a_site_is_restored_from_copies_of_different_times(site):
     assert holds(first, "between") and holds(second, "between")
 
 
-def test_s3_the_last_node_with_a_write_keeps_it_from_a_site_that_has_forgotten(site):
+def write_until_purged(site, *nodes):
+    site.env |= {"AWS_ACCESS_KEY_ID": site.key["access_key_id"], "AWS_SECRET_ACCESS_KEY": site.key["secret_access_key"]}
+
+    def is_purged():
+        # An election may fail some.
+        site.run("bench", "s3", "--endpoint", f"http://127.0.0.1:{nodes[0].ports['s3']}", "--ops", "put", "--bucket", "arsip",
+                 "--keep", "--size", "1", "--concurrency", "64", "--seconds", "5", code=(0, 1))
+        return all("raft log purged" in node.said() for node in nodes)
+
+    until("purged logs", is_purged, 900)
+
+
+@pytest.mark.parametrize("purged", [False, True])
+def test_s3_the_last_node_with_a_write_keeps_it_from_a_site_that_has_forgotten(site, purged):
     first, second, third = site.nodes.values()
-    third.end()
-    copy_files(second)
+    # Not earlier: the leader keeps its majority, and so its term.
+    copy_files(second, meanwhile=third.end)
     write(first, "last")
     write_until_noted(first, first)
     first.end(signal.SIGTERM)
@@ -145,6 +159,8 @@ def test_s3_the_last_node_with_a_write_keeps_it_from_a_site_that_has_forgotten(s
     # Neither knows better.
     start(second, third)
     write(third, "fork")
+    if purged:
+        write_until_purged(site, second, third)
     assert is_refused(first, "the leader lacks it")
     second.end()
     third.end()

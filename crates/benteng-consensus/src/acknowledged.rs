@@ -5,31 +5,34 @@
 //! one off. All keep these notes in a file. A node that hears of an entry of its own which it lacks takes no further part.
 //! Nor does one whose leader lacks it: the others have forgotten, and its disks may be the last that have those writes.
 
+mod file; // what is kept beside the log
+mod terms; // where terms begin and end
+
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Disk, probe, sleep, small_file};
+use benteng_host::{probe, sleep};
 use benteng_meta::codec;
-use benteng_meta::ids::{NodeId, StoreId};
+use benteng_meta::ids::NodeId;
 use benteng_rpc::{Lane, Request};
-use bytes::Bytes;
 use futures::future::join_all;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::AppendEntriesRequest;
 
+use self::file::SideFile;
+use self::terms::{Terms, fit_one_log, fits_all};
 use crate::group::{GroupOptions, Inner};
 use crate::log::LogStore;
 use crate::state::State;
-use crate::types::{LogId, Types};
-use crate::wire::{WireAcknowledged, WireLogId};
+use crate::types::{LogId, Types, Vote};
+use crate::wire::{WireAcknowledged, WireHistory, WireLogId, WireTerms};
 use crate::{Error, Result, methods};
 
 /// How often the leader takes notes, and tells them.
 const TURN: Duration = Duration::from_secs(1);
-/// Turns between two writings of the file.
+/// Turns between two writings of the files.
 const KEEP_TURNS: u32 = 10;
 
 type Notes = BTreeMap<NodeId, WireLogId>;
@@ -37,14 +40,12 @@ type Notes = BTreeMap<NodeId, WireLogId>;
 /// What this node knows of all members' logs.
 pub(crate) struct Acknowledged {
     me: NodeId,
-    store: StoreId,
     log: LogStore,
     state: Arc<State>,
-    disk: Arc<dyn Disk>,
-    /// Of the file, which lies beside the log's directory and is named after it.
-    dir: PathBuf,
-    name: String,
     notes: Mutex<Notes>,
+    notes_file: SideFile,
+    terms: Mutex<Terms>,
+    terms_file: SideFile,
     /// The entry that this node was found to lack.
     forgotten: OnceLock<WireLogId>,
     /// The entry that its leader was found to lack.
@@ -58,13 +59,12 @@ impl Acknowledged {
     pub(crate) async fn open(options: &GroupOptions, log: LogStore, state: Arc<State>) -> Result<Arc<Self>> {
         let known = Acknowledged {
             me: options.me,
-            store: options.store,
             log,
             state,
-            disk: options.host.disk.clone(),
-            dir: options.dir.parent().unwrap_or(&options.dir).to_owned(),
-            name: format!("{}.acknowledged", options.dir.file_name().unwrap_or_default().display()),
             notes: Mutex::default(),
+            notes_file: SideFile::new(options, "acknowledged"),
+            terms: Mutex::default(),
+            terms_file: SideFile::new(options, "terms"),
             forgotten: OnceLock::new(),
             forked: OnceLock::new(),
         };
@@ -72,9 +72,11 @@ impl Acknowledged {
             // The operator has accepted the loss, and ids that only lost entries gave out are given out again (S7).
             known.keep(Notes::new()).await.map_err(|e| Error::Stopped(e.to_string()))?;
         }
-        match known.kept().await {
-            Ok(kept) => known.hear(kept).map_err(Error::Stopped)?,
-            Err(why) => tracing::warn!(file = known.name, why, "a file is not readable; it is written again"),
+        if let Some(kept) = known.notes_file.read().await {
+            known.hear(kept).map_err(Error::Stopped)?;
+        }
+        if let Some(WireTerms(kept)) = known.terms_file.read().await {
+            known.terms().learn(&kept);
         }
         Ok(Arc::new(known))
     }
@@ -105,13 +107,54 @@ impl Acknowledged {
         let mut ids = request.prev_log_id.iter().chain(request.entries.iter().map(|entry| &entry.log_id));
         if let Some(own) = own
             && ids.any(|id| !fit_one_log(own, id.into()))
-            // A leader of the past may lack it, and Raft refuses that one.
-            && self.log.vote().is_some_and(|vote| vote.leader_id.term <= request.vote.leader_id.term)
-            && !planted(Bug::ForkFollowed)
         {
-            self.forked.get_or_init(|| own);
+            self.refuse(request.vote, own);
         }
         self.verdict()
+    }
+
+    /// Holds a leader's terms to this node's, and takes them over. Its entries would not tell if it has purged the place
+    /// of the fork, or if both histories have come to one term. Errors: as [`Acknowledged::verdict`].
+    pub(crate) fn admit_history(&self, history: WireHistory) -> std::result::Result<(), String> {
+        let WireHistory { vote, terms: WireTerms(theirs) } = history;
+        match self.committed().0.into_iter().rfind(|own| !fits_all(*own, &theirs)) {
+            Some(_) if planted(Bug::TermsUncompared) => {}
+            Some(own) => self.refuse(vote.into(), own),
+            None => self.terms().learn(&theirs),
+        }
+        self.verdict()
+    }
+
+    fn refuse(&self, leader: Vote, lacked: WireLogId) {
+        // A leader of the past may lack it, and Raft refuses that one.
+        if self.log.vote().is_some_and(|vote| vote.leader_id.term <= leader.leader_id.term)
+            && !planted(Bug::ForkFollowed)
+        {
+            self.forked.get_or_init(|| lacked);
+        }
+    }
+
+    /// The bounds of terms in what this node holds: not those of which it has only heard.
+    pub(crate) fn committed(&self) -> WireTerms {
+        let last = self.learn_terms();
+        let mut held = self.terms().bounds().to_vec();
+        held.retain(|id| self.holds((*id).into()));
+        held.extend(last.filter(|last| held.last().is_none_or(|bound| bound.index < last.index)));
+        WireTerms(held)
+    }
+
+    /// Reads the bounds of terms from the log, up to the last entry that is known to be committed. Returns that one.
+    fn learn_terms(&self) -> Option<WireLogId> {
+        // After a power cut the state is older than the note.
+        let noted = self.notes().get(&self.me).copied().map(LogId::from).filter(|id| self.holds(*id));
+        let last = noted.into_iter().chain(self.state.standing().last).max_by_key(|id| id.index)?;
+        let bounds: Vec<WireLogId> = self.log.term_bounds(last).iter().map(Into::into).collect();
+        self.terms().learn(&bounds);
+        Some((&last).into())
+    }
+
+    fn terms(&self) -> MutexGuard<'_, Terms> {
+        self.terms.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Errors: what to do, if this node or its leader was found to have forgotten.
@@ -153,41 +196,28 @@ impl Acknowledged {
         }
     }
 
-    async fn kept(&self) -> std::result::Result<WireAcknowledged, String> {
-        match small_file::read(&*self.disk, &self.dir.join(&self.name)).await.map_err(|e| e.to_string())? {
-            Some(bytes) => decode(self.store, &bytes),
-            None => Ok(WireAcknowledged(Notes::new())),
-        }
-    }
-
     async fn keep(&self, notes: Notes) -> benteng_host::Result<()> {
         if planted(Bug::AcknowledgedUnkept) {
             return Ok(());
         }
-        let bytes = encode(self.store, &WireAcknowledged(notes));
-        small_file::replace(&*self.disk, &self.dir, &self.name, bytes).await
+        self.notes_file.replace(WireAcknowledged(notes)).await
     }
-}
 
-/// Terms never fall along a log.
-fn fit_one_log(a: WireLogId, b: WireLogId) -> bool {
-    a.term == b.term || a.term.cmp(&b.term) == a.index.cmp(&b.index)
-}
-
-fn encode(store: StoreId, notes: &WireAcknowledged) -> Bytes {
-    small_file::summed(&[store.0.as_bytes(), &codec::encode(notes)[..]].concat())
-}
-
-/// A file that a wipe has missed may be of another site, whose notes would end the nodes of this one.
-fn decode(store: StoreId, bytes: &[u8]) -> std::result::Result<WireAcknowledged, String> {
-    let notes =
-        small_file::checked(bytes)?.strip_prefix(store.0.as_bytes()).ok_or("it is of another store")?;
-    codec::decode(notes).map_err(|e| e.to_string())
+    /// Writes the terms down, unless they are those in `kept`.
+    async fn keep_terms(&self, kept: &mut Vec<WireLogId>) {
+        let settled = self.terms().settled().to_vec();
+        if settled != *kept && !planted(Bug::TermsUnkept) {
+            match self.terms_file.replace(WireTerms(settled.clone())).await {
+                Ok(()) => *kept = settled,
+                Err(e) => tracing::warn!(error = %e, "where terms begin and end is not kept here"),
+            }
+        }
+    }
 }
 
 /// Takes, tells and keeps notes; stops Raft once this node or its leader is found to have forgotten.
 pub(crate) async fn run(inner: Weak<Inner>) {
-    let (mut kept, mut turns) = (Notes::new(), 0);
+    let (mut kept, mut kept_terms, mut turns) = (Notes::new(), Vec::new(), 0);
     while let Some(group) = inner.upgrade() {
         let (turn, known) = (sleep(&*group.host.clock, TURN), &group.acknowledged);
         let followers = take_notes(&group);
@@ -204,6 +234,10 @@ pub(crate) async fn run(inner: Weak<Inner>) {
                 Ok(()) => kept = notes,
                 Err(e) => tracing::warn!(error = %e, "what members have acknowledged is not kept here"),
             }
+        }
+        known.learn_terms();
+        if turns == 0 {
+            known.keep_terms(&mut kept_terms).await;
         }
         if forgotten.is_some() || known.forked.get().is_some() {
             // However it ends, `Group::failed` says why.
@@ -237,27 +271,4 @@ async fn tell(group: &Inner, to: NodeId, notes: &Notes) {
     let request = Request { method: methods::ACKNOWLEDGED, group: group.group, epoch: group.epoch, parts };
     // Who misses this hears the next.
     let _ = group.rpc.call(to, Lane::Unary, request, TURN).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use uuid::Uuid;
-
-    use super::*;
-
-    #[test]
-    fn the_file_is_written_as_ever_and_believed_only_if_whole_and_of_this_store() {
-        let store = StoreId(Uuid::from_u128(7));
-        let file =
-            encode(store, &WireAcknowledged([(NodeId(2), WireLogId { term: 299, index: 900 })].into()));
-        benteng_host::golden::hold("acknowledged", 1, &[("file".into(), file.to_vec())], &|_, bytes| {
-            Ok(encode(store, &decode(store, bytes)?).to_vec())
-        });
-        assert!(decode(StoreId(Uuid::from_u128(8)), &file).is_err());
-        for at in 0..file.len() {
-            let mut flipped = file.to_vec();
-            flipped[at] ^= 1;
-            assert!(decode(store, &flipped).is_err() && decode(store, &file[..at]).is_err(), "byte {at}");
-        }
-    }
 }

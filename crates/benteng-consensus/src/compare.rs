@@ -26,7 +26,7 @@ use crate::wire::{WireCompare, WireRowSum, WireRowSums};
 use crate::{methods, propose};
 
 /// A page ends with the row that brings it to so many bytes of keys, which travel, or of keys and values, which are read.
-/// Two nodes work on it at once, and so one of every quorum: it must take no longer than a commit does.
+/// Two nodes work on it at once, of three voters one of every quorum: it must take no longer than a commit does.
 const PAGE_KEYS: usize = 32 << 10;
 const PAGE_BYTES: u64 = 512 << 10;
 /// A replica that takes longer to apply a marker is behind, and not compared.

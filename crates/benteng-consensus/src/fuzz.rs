@@ -36,6 +36,8 @@ pub fn message(bytes: &[u8]) {
         versioned::<WireAcknowledged>,
         versioned::<WireCompare>,
         versioned::<WireRowSums>,
+        versioned::<WireTerms>,
+        versioned::<WireHistory>,
     ];
     if let Some(read) = plain.get(usize::from(*which)) {
         read(body);

@@ -15,6 +15,7 @@ pub(crate) const STEP_TIME: u16 = 12;
 pub(crate) const ACKNOWLEDGED: u16 = 13;
 pub(crate) const ANNOUNCE_MARKER: u16 = 14;
 pub(crate) const ROW_SUMS: u16 = 15;
+pub(crate) const HISTORY: u16 = 16;
 
 /// Refusal codes of this crate.
 pub(crate) mod code {

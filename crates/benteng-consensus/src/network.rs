@@ -54,8 +54,8 @@ pub(crate) struct Network {
 pub(crate) struct Member {
     network: Network,
     target: NodeId,
-    /// Whether [`Member::compare`] has succeeded.
-    compared: AtomicBool,
+    /// Whether [`Member::introduce`] has succeeded.
+    introduced: AtomicBool,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -66,7 +66,7 @@ impl RaftNetworkFactory<Types> for Network {
         if !self.rpc.knows(target) {
             self.rpc.set_peer(target, node.0.clone());
         }
-        Member { network: self.clone(), target, compared: AtomicBool::new(false) }
+        Member { network: self.clone(), target, introduced: AtomicBool::new(false) }
     }
 }
 
@@ -111,15 +111,28 @@ impl Member {
             Err(benteng_rpc::Error::Refused { code: code::UNKNOWN_METHOD, .. }) => acknowledged.verdict(),
             reply => acknowledged.hear(answer_in(reply)?),
         };
-        verdict.map_err(|why| RPCError::Unreachable(Unreachable::new(&std::io::Error::other(why))))?;
-        self.compared.store(true, Ordering::Relaxed);
+        verdict.map_err(|why| RPCError::Unreachable(Unreachable::new(&std::io::Error::other(why))))
+    }
+
+    /// What a leader does before it may change the member's log or state. Errors: also if their histories differ (S3).
+    async fn introduce(&self, vote: WireVote, deadline: Duration) -> Result<(), RPCError<Types>> {
+        // First: a leader that is an earlier copy ends, not the member that knows so.
+        self.compare(deadline).await?;
+        let history = WireHistory { vote, terms: self.network.acknowledged.committed() };
+        let request = self.request(methods::HISTORY, codec::encode(&history));
+        match self.network.rpc.call(self.target, Lane::Unary, request, deadline).await {
+            // An older release keeps no terms.
+            Ok(_) | Err(benteng_rpc::Error::Refused { code: code::UNKNOWN_METHOD, .. }) => {}
+            Err(e) => return Err(rpc_error(&e)),
+        }
+        self.introduced.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Offers a snapshot; the same again if the call is cut off amid the transfer.
     async fn offer(&self, offer: &WireInstall) -> Result<WireVote, RPCError<Types>> {
         let Network { host, rpc, sessions, .. } = &self.network;
-        self.compare(ANSWER_DEADLINE).await?;
+        self.introduce(offer.vote, ANSWER_DEADLINE).await?;
         loop {
             let request = self.request(methods::INSTALL_SNAPSHOT, codec::encode(offer));
             match rpc.call(self.target, Lane::Unary, request, INSTALL_DEADLINE).await {
@@ -175,8 +188,8 @@ where
             // Nothing may fail before this: Raft's pause after a failure lies in the input.
             let request = self.input.as_mut()?.next().await?;
             // A leader's first word may cut entries off.
-            if !self.member.compared.load(Ordering::Relaxed)
-                && let Err(e) = self.member.compare(self.deadline).await
+            if !self.member.introduced.load(Ordering::Relaxed)
+                && let Err(e) = self.member.introduce((&request.vote).into(), self.deadline).await
             {
                 return Some(Err(e));
             }

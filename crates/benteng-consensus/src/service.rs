@@ -143,6 +143,10 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
             inner.acknowledged.hear(body(request)?).map_err(|why| stopped(&why))?;
             Ok(codec::encode(&known))
         }
+        methods::HISTORY => {
+            inner.acknowledged.admit_history(body(request)?).map_err(|why| stopped(&why))?;
+            Ok(Bytes::new())
+        }
         methods::ANNOUNCE_MARKER => {
             compare::announce(inner, from, &body(request)?);
             Ok(Bytes::new())

@@ -398,6 +398,17 @@ pub(crate) struct WireAgreed {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireAcknowledged(pub(crate) BTreeMap<NodeId, WireLogId>);
 
+/// Committed entries at which terms begin and end, oldest first.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WireTerms(pub(crate) Vec<WireLogId>);
+
+/// A leader, and the terms of its log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct WireHistory {
+    pub(crate) vote: WireVote,
+    pub(crate) terms: WireTerms,
+}
+
 /// Asks for the page of rows that begins at `from`, as of the entry that settles `marker`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct WireCompare {
@@ -443,6 +454,8 @@ versioned! {
     WireClock => "clock report",
     WireAgreed => "agreed time",
     WireAcknowledged => "list of acknowledged entries",
+    WireTerms => "list of terms",
+    WireHistory => "history of a leader",
     WireCompare => "request to compare",
     WireRowSums => "page of checksums",
 }

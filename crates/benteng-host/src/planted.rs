@@ -89,6 +89,10 @@ bugs! {
     AcknowledgedUnkept = "S3",
     /// A node follows a leader that lacks what was committed.
     ForkFollowed = "S3",
+    /// A leader is judged by the entries that it sends, not by where its terms begin and end.
+    TermsUncompared = "S3",
+    /// Where purged terms begin and end is remembered only until the process ends.
+    TermsUnkept = "S3",
     /// Replicas compare their rows as they are, not as of one entry.
     LiveRowsCompared = "I6",
     /// A snapshot says where the state stood, and hands out what it became since.

@@ -68,6 +68,24 @@ impl Index {
         self.position(index).and_then(|at| self.slots.get(at))
     }
 
+    /// The first and the last entry of each term up to `last`, oldest first. That one alone if it is not here: it came by
+    /// a snapshot, and what stands before its index may never have been committed.
+    pub(super) fn term_bounds(&self, last: LogId) -> Vec<LogId> {
+        let Some(end) = self.position(last.index).filter(|at| self.slots[*at].id == last) else {
+            return vec![last];
+        };
+        let (mut bounds, mut at) = (Vec::new(), 0);
+        while at <= end {
+            let first = self.slots[at].id;
+            at = self
+                .slots
+                .partition_point(|slot| slot.id.leader_id <= first.leader_id)
+                .clamp(at + 1, end + 1);
+            bounds.extend([first, self.slots[at - 1].id]);
+        }
+        bounds
+    }
+
     /// Adds an entry behind the last. `Err` names the hole that it would leave.
     pub(super) fn push(&mut self, entry: Entry, ticket: u64) -> Result<(), String> {
         // An empty log may begin anywhere: what stood before is openraft's to know.
@@ -197,6 +215,21 @@ mod tests {
         index.purge(id(1219));
         assert_eq!(index.whole(), Ok(()));
         assert_eq!((index.first(), index.last()), (Some(1220), Some(id(1220))));
+    }
+
+    #[test]
+    fn s3_terms_are_read_up_to_an_entry_of_this_log_only() {
+        let (mut log, id) = (Index::default(), |(term, index)| LogId::from(WireLogId { term, index }));
+        for log_id in [1, 1, 1, 3, 4, 4, 4, 5].into_iter().zip(10..).map(id) {
+            assert_eq!(log.push(Entry { log_id, payload: EntryPayload::Blank }, 0), Ok(()));
+        }
+        assert_eq!(
+            log.term_bounds(id((4, 15))),
+            [(1, 10), (1, 12), (3, 13), (3, 13), (4, 14), (4, 15)].map(id)
+        );
+        for of_a_snapshot in [(6, 15), (6, 30), (1, 9)].map(id) {
+            assert_eq!(log.term_bounds(of_a_snapshot), [of_a_snapshot]);
+        }
     }
 
     #[test]

@@ -152,6 +152,11 @@ impl LogStore {
             || log.purged.is_some_and(|purged| purged.index >= id.index)
     }
 
+    /// See [`Index::term_bounds`].
+    pub(crate) fn term_bounds(&self, last: LogId) -> Vec<LogId> {
+        self.index().term_bounds(last)
+    }
+
     /// Whether nothing was ever written to it.
     pub(crate) fn is_empty(&self) -> bool {
         self.index().last().is_none()

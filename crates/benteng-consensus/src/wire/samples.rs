@@ -79,6 +79,9 @@ pub(crate) fn messages() -> Vec<Sample> {
     add(&mut out, "compare", &WireCompare { marker: CommandId::from_random([7; 16]), from: "a".into() });
     let rows = [("b".into(), WireRowSum { version: 2, crc: u64::MAX - 3 })].into();
     add(&mut out, "sums", &WireRowSums { index: 900, bytes: 40, rows, next: Some("c".into()) });
+    let terms = WireTerms(vec![id(7), id(900)]);
+    add(&mut out, "terms", &terms);
+    add(&mut out, "history", &WireHistory { vote: vote(), terms });
     out
 }
 
@@ -114,6 +117,8 @@ pub(crate) fn again(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
         "acknowledged" => plain::<WireAcknowledged>(bytes),
         "compare" => plain::<WireCompare>(bytes),
         "sums" => plain::<WireRowSums>(bytes),
+        "terms" => plain::<WireTerms>(bytes),
+        "history" => plain::<WireHistory>(bytes),
         "log" => through::<WireLogId, LogId>(bytes),
         "vote" if name == "vote_request" => through::<WireVoteRequest, VoteRequest<Types>>(bytes),
         "vote" if name == "vote_response" => through::<WireVoteResponse, VoteResponse<Types>>(bytes),

@@ -1,4 +1,4 @@
-//! A machine is restored from an earlier copy of its disks (S3, decision 0051).
+//! A machine is restored from an earlier copy of its disks (S3, decisions 0051 and 0054).
 
 use benteng_host::planted::Bug;
 use benteng_meta::ids::NodeId;
@@ -21,6 +21,10 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("s3_an_earlier_copy_of_the_only_voter", &[], of_the_only_voter)
         .with(|| Plan { founders: 2, ..Plan::calm() }),
     Scenario::new("s3_the_last_true_log_follows_no_fork", &[Bug::ForkFollowed], follows_no_fork),
+    Scenario::new("s3_a_fork_in_one_term_is_found", &[], in_one_term),
+    Scenario::new("s3_a_purged_fork_is_found", &[Bug::TermsUnkept], behind_a_purge).with(small_log),
+    Scenario::new("s3_a_purged_fork_in_one_term_is_found", &[Bug::TermsUncompared], two_leaders_of_one_term)
+        .with(small_log),
 ];
 
 /// A copy of `node` while it runs. Then a write that it lacks, and time for all to keep their notes.
@@ -96,30 +100,102 @@ fn is_no_half_of_a_majority(stage: &mut Stage) -> Played {
     stage.reads(away, "akta", 2)
 }
 
-/// A copy elects a node that was away since before it was taken. Else the third gives up what only it still has.
+/// A copy elects a node that was away since before it was taken. The keeper, who is off, has what they have forgotten.
+struct Fork {
+    keeper: u64,
+    victim: u64,
+    away: u64,
+}
+
+impl Fork {
+    /// `forgotten` happens after the copy.
+    fn make(stage: &mut Stage, forgotten: fn(&mut Stage, &Fork) -> Played) -> Result<Fork, String> {
+        let (keeper, victim, away) = stage.followers()?;
+        let fork = Fork { keeper, victim, away };
+        stage.put(keeper, "akta", 1, 20)?;
+        stage.converges()?;
+        // With an entry that the copy lacks, `away` is who wins the first election.
+        stage.isolate(victim);
+        stage.put(keeper, "akta", 1, 20)?;
+        stage.cut_power(away);
+        stage.rejoin(victim);
+        let earlier = copy(stage, victim)?;
+        forgotten(stage, &fork)?;
+        stage.cut_power(keeper);
+        stage.probes.facts(|facts| facts.forget_applied());
+        restore(stage, victim, earlier)?;
+        stage.boot(away)?;
+        stage.put(away, "akta", 2, 20)?;
+        Ok(fork)
+    }
+
+    fn purge(&self, stage: &mut Stage) -> Played {
+        stage.put_many(self.away, 0..400, 20)?;
+        for node in [self.victim, self.away] {
+            let group = stage.node(node)?.group().clone();
+            stage.until("the log is purged", 90, |_| group.status().purged > 200)?;
+        }
+        Ok(())
+    }
+
+    fn is_refused(&self, stage: &mut Stage) -> Played {
+        // A copy that leads is found out as soon as it calls.
+        make_leader(stage, self.away)?;
+        stage.watch.expected.insert(self.keeper);
+        stage.boot(self.keeper)?;
+        match stage.ends(self.keeper, 20)? {
+            Ending::Returned(Err(why)) if why.contains("the leader lacks it") => stage.kill(self.keeper),
+            other => broken!("node {} should refuse its leader, but: {other:?}", self.keeper),
+        }
+        stage.reads(self.away, "akta", 2)
+    }
+}
+
+fn make_leader(stage: &mut Stage, node: u64) -> Played {
+    let leader = stage.leader()?;
+    if leader != node {
+        let group = stage.node(leader)?.group().clone();
+        stage.run(async move { group.hand_over(NodeId(node)).await })?.map_err(|e| e.to_string())?;
+    }
+    Ok(())
+}
+
+/// Else the keeper gives up what only it still has.
 fn follows_no_fork(stage: &mut Stage) -> Played {
-    let (keeper, victim, away) = stage.followers()?;
-    stage.put(keeper, "akta", 1, 20)?;
-    stage.converges()?;
-    stage.cut_power(away);
-    let earlier = copy(stage, victim)?;
-    stage.cut_power(keeper);
-    stage.probes.facts(|facts| facts.forget_applied());
-    restore(stage, victim, earlier)?;
-    stage.boot(away)?;
-    stage.put(away, "akta", 2, 20)?;
-    // A copy that leads is found out as soon as it calls.
-    if stage.leader()? == victim {
-        let group = stage.node(victim)?.group().clone();
-        stage.run(async move { group.hand_over(NodeId(away)).await })?.map_err(|e| e.to_string())?;
+    Fork::make(stage, |_, _| Ok(()))?.is_refused(stage)
+}
+
+fn an_election(stage: &mut Stage, fork: &Fork) -> Played {
+    make_leader(stage, fork.victim)?;
+    stage.ms(13_000)
+}
+
+/// Each history has had an election. Raft takes the keeper's log for a prefix of the longer one.
+fn in_one_term(stage: &mut Stage) -> Played {
+    let fork = Fork::make(stage, an_election)?;
+    stage.put_many(fork.away, 0..50, 20)?;
+    fork.is_refused(stage)
+}
+
+/// Else a snapshot replaces the keeper's state.
+fn behind_a_purge(stage: &mut Stage) -> Played {
+    let fork = Fork::make(stage, |_, _| Ok(()))?;
+    fork.purge(stage)?;
+    stage.ms(13_000)?;
+    for node in [fork.victim, fork.away] {
+        stage.cut_power(node);
     }
-    stage.watch.expected.insert(keeper);
-    stage.boot(keeper)?;
-    match stage.ends(keeper, 20)? {
-        Ending::Returned(Err(why)) if why.contains("the leader lacks it") => stage.kill(keeper),
-        other => broken!("node {keeper} should refuse its leader, but: {other:?}"),
-    }
-    stage.reads(away, "akta", 2)
+    stage.boot(fork.victim)?;
+    stage.boot(fork.away)?;
+    fork.is_refused(stage)
+}
+
+/// Seen with real processes. Raft refuses the snapshot of another leader of its own term, and that one takes the answer
+/// for a yes. The keeper was then told that it lacks what it has acknowledged, and to have itself replaced.
+fn two_leaders_of_one_term(stage: &mut Stage) -> Played {
+    let fork = Fork::make(stage, an_election)?;
+    fork.purge(stage)?;
+    fork.is_refused(stage)
 }
 
 /// It needs nobody's vote. Else it makes the learner cut off what only that one still has.
