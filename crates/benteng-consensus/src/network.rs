@@ -54,8 +54,9 @@ pub(crate) struct Network {
 pub(crate) struct Member {
     network: Network,
     target: NodeId,
-    /// Whether [`Member::introduce`] has succeeded.
-    introduced: AtomicBool,
+    /// Whether [`Member::compare`] has succeeded, and [`Member::tell_history`].
+    compared: AtomicBool,
+    told: AtomicBool,
 }
 
 impl RaftNetworkFactory<Types> for Network {
@@ -66,7 +67,7 @@ impl RaftNetworkFactory<Types> for Network {
         if !self.rpc.knows(target) {
             self.rpc.set_peer(target, node.0.clone());
         }
-        Member { network: self.clone(), target, introduced: AtomicBool::new(false) }
+        Member { network: self.clone(), target, compared: false.into(), told: false.into() }
     }
 }
 
@@ -111,13 +112,26 @@ impl Member {
             Err(benteng_rpc::Error::Refused { code: code::UNKNOWN_METHOD, .. }) => acknowledged.verdict(),
             reply => acknowledged.hear(answer_in(reply)?),
         };
-        verdict.map_err(|why| RPCError::Unreachable(Unreachable::new(&std::io::Error::other(why))))
+        verdict.map_err(|why| RPCError::Unreachable(Unreachable::new(&std::io::Error::other(why))))?;
+        self.compared.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
-    /// What a leader does before it may change the member's log or state. Errors: also if their histories differ (S3).
+    /// What a leader does before it may change the member's log. Each step is done once: a heartbeat over a long way
+    /// has time for one of them.
     async fn introduce(&self, vote: WireVote, deadline: Duration) -> Result<(), RPCError<Types>> {
         // First: a leader that is an earlier copy ends, not the member that knows so.
-        self.compare(deadline).await?;
+        if !self.compared.load(Ordering::Relaxed) {
+            self.compare(deadline).await?;
+        }
+        if !self.told.load(Ordering::Relaxed) {
+            self.tell_history(vote, deadline).await?;
+        }
+        Ok(())
+    }
+
+    /// Errors: also if the member has another one (S3).
+    async fn tell_history(&self, vote: WireVote, deadline: Duration) -> Result<(), RPCError<Types>> {
         let history = WireHistory { vote, terms: self.network.acknowledged.committed() };
         let request = self.request(methods::HISTORY, codec::encode(&history));
         match self.network.rpc.call(self.target, Lane::Unary, request, deadline).await {
@@ -125,14 +139,15 @@ impl Member {
             Ok(_) | Err(benteng_rpc::Error::Refused { code: code::UNKNOWN_METHOD, .. }) => {}
             Err(e) => return Err(rpc_error(&e)),
         }
-        self.introduced.store(true, Ordering::Relaxed);
+        self.told.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     /// Offers a snapshot; the same again if the call is cut off amid the transfer.
     async fn offer(&self, offer: &WireInstall) -> Result<WireVote, RPCError<Types>> {
         let Network { host, rpc, sessions, .. } = &self.network;
-        self.introduce(offer.vote, ANSWER_DEADLINE).await?;
+        self.compare(ANSWER_DEADLINE).await?;
+        self.tell_history(offer.vote, ANSWER_DEADLINE).await?;
         loop {
             let request = self.request(methods::INSTALL_SNAPSHOT, codec::encode(offer));
             match rpc.call(self.target, Lane::Unary, request, INSTALL_DEADLINE).await {
@@ -188,9 +203,7 @@ where
             // Nothing may fail before this: Raft's pause after a failure lies in the input.
             let request = self.input.as_mut()?.next().await?;
             // A leader's first word may cut entries off.
-            if !self.member.introduced.load(Ordering::Relaxed)
-                && let Err(e) = self.member.introduce((&request.vote).into(), self.deadline).await
-            {
+            if let Err(e) = self.member.introduce((&request.vote).into(), self.deadline).await {
                 return Some(Err(e));
             }
             if request.entries.is_empty() {
