@@ -6,6 +6,7 @@ use std::time::Duration;
 use benteng_host::planted::Bug;
 
 use super::Scenario;
+use super::restored::make_leader;
 use crate::plan::Plan;
 use crate::site::name;
 use crate::stage::{Played, Stage, broken};
@@ -22,6 +23,7 @@ pub(super) const ALL: &[Scenario] = &[
         .with(coarse),
     Scenario::new("s1_slow_disks_elect", &[], slow_disks_elect).with(coarse),
     Scenario::new("s1_far_nodes_write_and_elect", &[], far_nodes_write_and_elect).with(coarse),
+    Scenario::new("s1_far_nodes_keep_a_new_leader", &[], far_nodes_keep_a_new_leader).with(coarse),
     Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(coarse),
 ];
 
@@ -186,6 +188,27 @@ fn far_nodes_write_and_elect(stage: &mut Stage) -> Played {
         stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(50));
     }
     outlives_its_leader(stage)
+}
+
+/// A heartbeat has time for one round trip, and a leader's first word takes three (decision 0054).
+fn far_nodes_keep_a_new_leader(stage: &mut Stage) -> Played {
+    // All have dialled each other. Else nobody is elected: "Known, and not mended" in `docs/reliability.md`.
+    for node in [2, 3, 1] {
+        make_leader(stage, node)?;
+        stage.ms(3000)?;
+    }
+    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
+        stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(70));
+    }
+    outlives_its_leader(stage)?;
+    let leader = stage.leader()?;
+    let group = stage.node(leader)?.group().clone();
+    let term = group.status().term;
+    stage.ms(15_000)?;
+    match group.status().term {
+        later if later == term => stage.reads(leader, "kunci", 700),
+        later => broken!("a site with nothing to do went from term {term} to {later}"),
+    }
 }
 
 fn outlives_its_leader(stage: &mut Stage) -> Played {

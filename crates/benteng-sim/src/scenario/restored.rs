@@ -151,7 +151,7 @@ impl Fork {
     }
 }
 
-fn make_leader(stage: &mut Stage, node: u64) -> Played {
+pub(super) fn make_leader(stage: &mut Stage, node: u64) -> Played {
     let leader = stage.leader()?;
     if leader != node {
         let group = stage.node(leader)?.group().clone();
