@@ -169,6 +169,39 @@ def test_s3_the_last_node_with_a_write_keeps_it_from_a_site_that_has_forgotten(s
     assert holds(first, "last")
 
 
+def test_s3_both_histories_are_kept_if_the_forgotten_one_is_elected(site):
+    first, second, third = site.nodes.values()
+    copy_files(second, meanwhile=third.end)
+    write(first, "last")
+    # More terms than the others will reach.
+    for _ in range(5):
+        first.end(signal.SIGTERM)
+        second.end(signal.SIGTERM)
+        start(first, second)
+        write(first, "small", b"s")
+    write_until_noted(first, first)
+    first.end(signal.SIGTERM)
+    restore(second)
+    start(second, third)
+    write(third, "fork")
+    write_until_noted(third, third)
+    second.end(signal.SIGTERM)
+    third.end(signal.SIGTERM)
+    first.start()
+    assert is_refused(third, "the leader lacks it")
+    assert is_refused(second)
+    first.end()
+    for node in (second, third):
+        (node.data_dir / "raft.acknowledged").unlink()
+    start(second, third)
+    assert holds(third, "fork")
+    second.end()
+    third.end()
+    site.run("recover", "--accept-loss", "--config", str(first.file), via=first)
+    start(first)
+    assert holds(first, "last")
+
+
 def test_i6_a_scrub_finds_a_replica_of_another_history(binary, tmp_path):
     """With one voter both histories have the same terms, so Raft takes one log for a prefix of the other."""
     with Site(binary, tmp_path) as site:
