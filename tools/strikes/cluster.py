@@ -245,6 +245,9 @@ class Cluster:
         return (status.get("survives_one_loss") and status["copies"] == 3
                 and not status["groups_moving"] and not status["groups_short"])
 
+    def settle(self, seconds):
+        self.wait("the site is healthy", seconds, lambda: self.healed() and self.ask("status").get("health") == "healthy")
+
     def stop(self):
         for process in self.processes.values():
             if process.poll() is None:

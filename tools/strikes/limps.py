@@ -29,10 +29,7 @@ def run(binary, folder, options, draw):
 
 
 def strike(cluster, draw):
-    def settle():
-        cluster.wait("the site is healthy", HEAL_MAX, lambda: cluster.healed() and cluster.ask("status").get("health") == "healthy")
-
-    settle()
+    cluster.settle(HEAL_MAX)
     load = Load(cluster, draw, workers=1, light=True)
     load.start()
     breaches = puts(cluster, "all are well", cluster.nodes)
@@ -48,7 +45,7 @@ def strike(cluster, draw):
             if fault is hung_disk:
                 breaches += [f"{what}: {untold}" for untold in is_told(cluster, struck, others)]
         began = time.monotonic()
-        settle()
+        cluster.settle(HEAL_MAX)
         print(f"healthy after {time.monotonic() - began:.0f} s", flush=True)
     acknowledged = load.stop()
     return f"{len(faults)} faults, {acknowledged} writes read back", breaches + load.verdict()
