@@ -117,6 +117,12 @@ bugs! {
     HedgedUnderLoad = "I1",
     /// A peer counts as down, and loses its connection, for a call that only waits for its disk.
     SlowIsDown = "I1",
+    /// A new connection is dropped by the call that has spent its time on dialling it.
+    DialledInVain = "S1",
+    /// A chunk is given up for the time that it has waited behind others.
+    QueuedIsLate = "I7",
+    /// A connection counts as silent while a long frame is on its way.
+    LongFrameIsSilence = "I7",
     /// Heartbeats wait for a disk that hangs until no other call finds a place.
     HeartbeatsPileUp = "I7",
     /// The log is purged behind a member that is down for a moment, however large the state is.

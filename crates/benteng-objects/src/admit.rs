@@ -24,13 +24,19 @@ const BLOCK: usize = FRAME_PLAIN;
 pub(crate) async fn next_cut(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Result<(Permit, Option<Cut>)> {
     // Plain and sealed bytes are there at once only while the pool works on them.
     let share = cutter.expected().max(1);
-    let permit = core.writes.take(&*core.host.clock, share).await?;
+    let permit = room(core, cutter.total() > 0, share).await?;
     if share > BLOCK {
         // Boxed, so that the futures of small writes stay small.
         return Box::pin(gather_large(core, dek, cutter, (share, permit))).await;
     }
     cutter.gather(CHUNK_PLAIN).await?;
     Ok((permit, cutter.cut(Vec::new())))
+}
+
+/// Under overload new bodies are refused. To refuse one midway would waste all that it has sent (decision 0055).
+async fn room(core: &Core, begun: bool, share: usize) -> Result<Permit> {
+    let wait = if begun { core.limits.queued_max } else { core.limits.admission };
+    core.writes.take_within(&*core.host.clock, share, wait).await
 }
 
 async fn gather_large(
@@ -53,7 +59,7 @@ async fn gather_large(
         }
         spool = spool.append(cutter.set_aside()).await?;
     }
-    let permit = core.writes.take(&*core.host.clock, share).await?;
+    let permit = room(core, true, share).await?;
     Ok((permit, cutter.cut(spool.take_back().await?)))
 }
 

@@ -44,12 +44,22 @@ impl Budget {
     ///
     /// Errors: `Unavailable` if there is none within the time. Cancellation: nothing is taken.
     pub(crate) async fn take(&self, clock: &dyn Clock, bytes: usize) -> Result<Permit> {
+        self.take_within(clock, bytes, self.wait).await
+    }
+
+    /// As [`Budget::take`], with a `wait` of the caller's.
+    pub(crate) async fn take_within(
+        &self,
+        clock: &dyn Clock,
+        bytes: usize,
+        wait: Duration,
+    ) -> Result<Permit> {
         if let Some(permit) = self.try_take(bytes) {
             return Ok(permit);
         }
         let n = self.count(bytes);
         metrics::counter!("benteng_objects_admission_waits_total", "budget" => self.what).increment(1);
-        match timeout(clock, self.wait, self.room.clone().acquire_many_owned(n)).await {
+        match timeout(clock, wait, self.room.clone().acquire_many_owned(n)).await {
             Ok(Ok(permit)) => Ok(Permit(permit)),
             Ok(Err(_)) | Err(_) => {
                 metrics::counter!("benteng_objects_admission_refusals_total", "budget" => self.what)

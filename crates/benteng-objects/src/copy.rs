@@ -85,6 +85,8 @@ pub(crate) struct Copies {
     epoch: Arc<AtomicU64>,
     /// Nodes that refused a chunk for want of room, and when (O6).
     full: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
+    /// When each node last kept a chunk of this one's.
+    kept: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
     clock: Arc<dyn Clock>,
 }
 
@@ -92,7 +94,7 @@ impl Copies {
     /// Seen from `me`.
     pub(crate) fn new(me: NodeId, disk: Disk, rpc: Arc<Rpc>, group: Group, clock: Arc<dyn Clock>) -> Copies {
         let epoch = Arc::new(AtomicU64::new(group.epoch()));
-        Copies { me, disk, rpc, group, epoch, full: Arc::default(), clock }
+        Copies { me, disk, rpc, group, epoch, full: Arc::default(), kept: Arc::default(), clock }
     }
 
     /// This node's own store.
@@ -133,7 +135,16 @@ impl Copies {
             Err(_) => {}
         }
         drop(full);
+        if done.is_ok() {
+            self.kept.lock().unwrap_or_else(PoisonError::into_inner).insert(node, self.clock.now());
+        }
         done
+    }
+
+    /// When a [`Copies::put`] to any of `nodes` last succeeded.
+    pub(crate) fn last_kept(&self, nodes: &[NodeId]) -> Option<Mono> {
+        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        nodes.iter().filter_map(|node| kept.get(node)).max().copied()
     }
 
     async fn put_on(&self, node: NodeId, chunk: Chunk, deadline: Duration) -> Result<StoreId, CopyError> {

@@ -27,12 +27,12 @@ pub(crate) type Durable = BTreeMap<NodeId, StoreId>;
 ///
 /// Takes what is durable already, returns that and what was added. Complete when all copies
 /// are durable; with the minimum at [`hedge`], or at once if the rest is known to be down or to straggle.
-/// Errors: `Full`, `Unavailable` if the minimum is not reached within the deadline.
+/// Errors: `Full`, `Unavailable` if the minimum is not reached within the deadline, or its [`extension`].
 /// Cancellation: copies may exist.
 pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) -> Result<Durable> {
     let clock = &*core.host.clock;
     let began = clock.now();
-    let deadline = began + core.limits.copy_deadline;
+    let mut deadline = began + core.limits.copy_deadline;
     let mut said: BTreeMap<NodeId, CopyError> = BTreeMap::new();
     loop {
         // Asked anew in each round: the placement may have moved under a slow write.
@@ -44,9 +44,8 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
         let lacking = wanted.iter().copied().filter(|node| !durable.contains_key(node));
         let takes = |node: &NodeId| core.copies.takes(*node) && core.slow_writers.admit(*node, clock.now());
         let (mut asked, mut reserve): (Vec<NodeId>, Vec<NodeId>) = lacking.partition(takes);
-        let put = |node| async move {
-            (node, core.copies.put(node, chunk.clone(), core.limits.copy_deadline).await)
-        };
+        let put =
+            |node| async move { (node, core.copies.put(node, chunk.clone(), core.limits.queued_max).await) };
         let mut pending: FuturesUnordered<_> = asked.iter().copied().map(put).collect();
         let (mut hedged_at, mut overdue) = (None, false);
         loop {
@@ -63,6 +62,10 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
                 biased;
                 next = pending.next() => if let Some(done) = next { done } else { break },
                 () = clock.sleep_until(until.min(deadline)) => {
+                    if until >= deadline && let Some(later) = extension(core, &asked, began) {
+                        deadline = later;
+                        continue;
+                    }
                     if hedged_at.is_some() || until >= deadline {
                         break;
                     }
@@ -88,10 +91,22 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
             return Ok(durable);
         }
         if clock.now() + RETRY >= deadline {
+            let silent = format!("no answer for {:.1?}; look at its disk and link", clock.now().since(began));
+            for node in asked {
+                said.entry(node).or_insert_with(|| CopyError::Failed(silent.clone()));
+            }
             return Err(too_few(chunk.id, held(&durable), layout.copies_min, &said));
         }
         sleep(clock, RETRY).await;
     }
+}
+
+/// A later deadline, while one of `asked` gets on with the chunks ahead. Else, once the queue is longer than the deadline,
+/// every chunk is given up just as it is sent (decision 0055).
+fn extension(core: &Core, asked: &[NodeId], began: Mono) -> Option<Mono> {
+    let later =
+        (core.copies.last_kept(asked)? + core.limits.copy_deadline).min(began + core.limits.queued_max);
+    (later > core.host.clock.now() && !planted(Bug::QueuedIsLate)).then_some(later)
 }
 
 /// Until when the last copies are waited for, now that the minimum is durable: as long again as that took. Where all are

@@ -22,8 +22,10 @@ pub struct Limits {
     /// Pages of listings that are made at once. Each has a thread of its own meanwhile: more than there are processors to
     /// spare only take turns.
     pub listings: usize,
-    /// How long a chunk's write may take to reach the minimum of copies.
+    /// How long a chunk's write waits for holders that finish no chunk at all.
     pub copy_deadline: Duration,
+    /// How long a chunk of a body that was admitted may wait behind others: for room, and again for its holders.
+    pub queued_max: Duration,
     /// How long one peer may take for a read.
     pub read_deadline: Duration,
     /// Longest life of one read's body: floors pass it afterwards (O5).
@@ -91,6 +93,7 @@ impl Default for Limits {
             read_hedge: Duration::from_millis(500),
             listings: 2,
             copy_deadline: Duration::from_secs(5),
+            queued_max: Duration::from_secs(60),
             read_deadline: Duration::from_secs(3),
             transfer_max: Duration::from_secs(12 * 3600),
             idle: Duration::from_millis(500),

@@ -76,7 +76,7 @@ pub(crate) struct Link {
     queued: Notify,
     /// Places for calls under way.
     places: Arc<Semaphore>,
-    /// When bytes last came in, in microseconds of the monotonic clock.
+    /// When bytes last came in, the handshake's included, in microseconds of the monotonic clock.
     heard: AtomicU64,
     /// When we last asked something, likewise.
     used: AtomicU64,
@@ -355,11 +355,12 @@ impl Link {
         self.queued.notify_one();
     }
 
-    /// After a call's deadline: drops the connection, unless the peer has answered something
-    /// that was written after the call. Then the connection moves and only the service is slow.
-    pub(crate) fn suspect(&self, id: u64) {
-        if self.proven.load(Ordering::Relaxed) <= id {
-            self.close_suspect("a call passed its deadline and nothing written since was answered");
+    /// After the deadline of the call `id`, which `began` then: drops the connection, unless the peer has been heard since.
+    /// Then it moves, and the time went to the service, to dialling, or to the calls ahead.
+    pub(crate) fn suspect(&self, id: u64, began: Mono) {
+        let in_vain = planted(Bug::DialledInVain) && self.proven.load(Ordering::Relaxed) <= id;
+        if in_vain || self.heard.load(Ordering::Relaxed) <= micros(began) {
+            self.close_suspect("a call passed its deadline and nothing was heard since it began");
         }
     }
 
@@ -410,7 +411,8 @@ impl Link {
     }
 
     /// The watch over silence: pings, drops what does not answer, closes what is not used.
-    fn tick(&self) {
+    /// `amid_frame`: a part of one has come.
+    fn tick(&self, amid_frame: bool) {
         let now = self.clock.now();
         let heard = Mono(Duration::from_micros(self.heard.load(Ordering::Relaxed)));
         let quiet = now.since(heard);
@@ -443,6 +445,10 @@ impl Link {
             }
             End::Accepting => {
                 drop(state);
+                // Its ping waits behind that frame. No call has the id 0, so this proves none.
+                if amid_frame && quiet < self.tick_every() && !planted(Bug::LongFrameIsSilence) {
+                    let _ = self.send(0, Message::Pong);
+                }
                 // A dialling end with streams open pings: its silence means that it is gone.
                 let patience = if streams { self.limits.silence * 3 } else { self.limits.idle };
                 if quiet > patience {

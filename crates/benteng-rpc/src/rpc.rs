@@ -228,7 +228,7 @@ impl Rpc {
     ///
     /// Errors: `Unreachable` and `TooLarge`, nothing was sent; `Refused`; `DeadlinePassed` and
     /// `Closed`, the outcome is unknown ([`Error::is_unknown`]). After a deadline the lane's
-    /// connection is dropped, unless the peer answered something written later; a ping is, after a quarter of the time.
+    /// connection is dropped, unless the peer was heard on it meanwhile; a ping asks for that after a quarter of the time.
     /// Cancellation: the peer may have acted or may yet act.
     pub async fn call(&self, to: NodeId, lane: Lane, request: Request, deadline: Duration) -> Result<Reply> {
         let counters = self.core.counters.lane(lane);
@@ -272,7 +272,7 @@ impl Rpc {
             Ok(result) => result,
             Err(_) => match progress.sent {
                 Some((link, id)) => {
-                    link.suspect(id);
+                    link.suspect(id, progress.started);
                     Err(Error::DeadlinePassed { node: to, method, deadline })
                 }
                 None => Err(self.late(to, lane, progress.started)),

@@ -39,7 +39,8 @@ pub struct SimHost {
     /// Panics of tasks.
     pub tasks: SimTasks,
     random: Arc<SimRandom>,
-    net: SimNet,
+    /// Its sockets.
+    pub net: SimNet,
     state: Mutex<State>,
 }
 

@@ -6,8 +6,10 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use benteng_host::{Error, Fut, Listener, Net, Result, Stream};
 use futures::future::BoxFuture;
@@ -20,12 +22,19 @@ use crate::random::{SimRng, below};
 #[derive(Clone)]
 pub struct SimNet {
     rng: Arc<Mutex<SimRng>>,
+    /// As [`SimNet::set_rate`].
+    rate: Arc<AtomicU64>,
 }
 
 impl SimNet {
     /// Splits by the given stream of randomness.
     pub fn new(rng: SimRng) -> SimNet {
-        SimNet { rng: Arc::new(Mutex::new(rng)) }
+        SimNet { rng: Arc::new(Mutex::new(rng)), rate: Arc::default() }
+    }
+
+    /// This host sends at most so many bytes a second on each connection; 0: any number.
+    pub fn set_rate(&self, bytes: u64) {
+        self.rate.store(bytes, Ordering::Relaxed);
     }
 
     /// How many of `n` bytes go through at once: often all, sometimes a few, else any number.
@@ -40,7 +49,7 @@ impl SimNet {
     }
 
     fn stream(&self, inner: TcpStream) -> Box<dyn Stream> {
-        Box::new(Split { inner, net: self.clone() })
+        Box::new(Split { inner, net: self.clone(), busy: None })
     }
 }
 
@@ -96,6 +105,8 @@ impl Listener for Bound {
 struct Split {
     inner: TcpStream,
     net: SimNet,
+    /// Until the last write has had its time.
+    busy: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
 impl AsyncRead for Split {
@@ -115,8 +126,17 @@ impl AsyncRead for Split {
 
 impl AsyncWrite for Split {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let most = self.net.split(buf.len());
-        Pin::new(&mut self.inner).poll_write(cx, &buf[..most])
+        if let Some(busy) = &mut self.busy {
+            ready!(busy.as_mut().poll(cx));
+            self.busy = None;
+        }
+        let (most, rate) = (self.net.split(buf.len()), self.net.rate.load(Ordering::Relaxed));
+        if rate == 0 {
+            return Pin::new(&mut self.inner).poll_write(cx, &buf[..most]);
+        }
+        let written = ready!(Pin::new(&mut self.inner).poll_write(cx, &buf[..most.min(16 << 10)]))?;
+        self.busy = Some(Box::pin(tokio::time::sleep(Duration::from_millis(written as u64 * 1000 / rate))));
+        Poll::Ready(Ok(written))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -131,7 +151,6 @@ impl AsyncWrite for Split {
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
-    use std::time::Duration;
 
     use tokio::io::AsyncWriteExt;
 

@@ -312,6 +312,16 @@ impl Stage {
         })
     }
 
+    /// The leader hands its office to `node`.
+    pub(crate) fn make_leader(&mut self, node: u64) -> Played {
+        let leader = self.leader()?;
+        if leader == node {
+            return Ok(());
+        }
+        let group = self.node(leader)?.group().clone();
+        self.run(async move { group.hand_over(NodeId(node)).await })?.map_err(|e| e.to_string())
+    }
+
     /// A node that is not the leader, and the third.
     pub(crate) fn followers(&mut self) -> Result<(u64, u64, u64), String> {
         let leader = self.leader()?;

@@ -97,7 +97,7 @@ impl Reader {
                     }
                 },
                 () = &mut self.alarm => {
-                    link.tick();
+                    link.tick(!self.buffer.is_empty());
                     self.alarm = sleep(&*link.clock, link.tick_every());
                 }
             }

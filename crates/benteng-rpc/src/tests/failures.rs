@@ -55,6 +55,25 @@ async fn a_slow_call_that_nothing_follows_does_not_cost_the_connection() {
     assert_eq!(pair.net.connects(), 1);
 }
 
+/// Else, where a dial just fits into a deadline, no connection lives to carry an answer.
+#[tokio::test]
+async fn a_call_does_not_drop_the_connection_that_it_has_dialled_but_the_next_does() {
+    let pair = Pair::new(Limits { silence: 10 * SOON, ..limits() }).await;
+    let mut door = pair.net.door("mute:1");
+    pair.me.set_peer(PEER, "mute:1".to_owned());
+    let mute = async {
+        let (mut stream, _) = PlainHello::new(PEER).accept(door.recv().await.unwrap()).await.unwrap();
+        stream.read_exact(&mut [0; 8]).await.unwrap();
+        stream.write_all(&welcome(Welcome::Ok)).await.unwrap();
+        stream
+    };
+    let call = |deadline| pair.me.call(PEER, Lane::Unary, ask(method::ECHO, &[]), deadline);
+    let (first, _open) = tokio::join!(call(10 * SHORT), mute);
+    assert!(matches!(first, Err(Error::DeadlinePassed { .. })) && pair.me.up(PEER), "{first:?}");
+    assert!(matches!(call(SHORT).await, Err(Error::DeadlinePassed { .. })) && !pair.me.up(PEER));
+    assert_eq!(pair.net.connects(), 1);
+}
+
 #[tokio::test]
 async fn other_calls_on_a_dropped_link_learn_that_their_outcome_is_unknown() {
     let pair = Pair::new(limits()).await;

@@ -1,4 +1,4 @@
-//! Decision 0034: a node lives and answers, but its disk is slow, or hangs.
+//! Decision 0034: a node lives and answers, but its disk is slow, or hangs. Decision 0055: it is far away.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -6,7 +6,6 @@ use std::time::Duration;
 use benteng_host::planted::Bug;
 
 use super::Scenario;
-use super::restored::make_leader;
 use crate::plan::Plan;
 use crate::site::name;
 use crate::stage::{Played, Stage, broken};
@@ -22,8 +21,12 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad, Bug::SlowIsDown], all_disks_are_slow)
         .with(coarse),
     Scenario::new("s1_slow_disks_elect", &[], slow_disks_elect).with(coarse),
-    Scenario::new("s1_far_nodes_write_and_elect", &[], far_nodes_write_and_elect).with(coarse),
-    Scenario::new("s1_far_nodes_keep_a_new_leader", &[], far_nodes_keep_a_new_leader).with(coarse),
+    Scenario::new("s1_far_nodes_write_and_elect", &[Bug::DialledInVain], far_nodes_write_and_elect)
+        .with(coarse),
+    Scenario::new("i7_chunks_queue_for_thin_links", &[Bug::QueuedIsLate], chunks_queue_for_thin_links)
+        .with(coarse),
+    Scenario::new("i7_a_chunk_outlasts_a_ping", &[Bug::LongFrameIsSilence], a_chunk_outlasts_a_ping)
+        .with(coarse),
     Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(coarse),
 ];
 
@@ -182,33 +185,39 @@ fn slow_disks_elect(stage: &mut Stage) -> Played {
     outlives_its_leader(stage)
 }
 
-/// And the longest round trip.
+/// And round trips up to the longest. That one holds says nothing of shorter ones: a dial may just fit into a deadline.
 fn far_nodes_write_and_elect(stage: &mut Stage) -> Played {
-    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
-        stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(50));
-    }
-    outlives_its_leader(stage)
+    [30, 50, 70, 100, 120, 140]
+        .into_iter()
+        .try_for_each(|ms| serves_at(stage, ms).map_err(|why| format!("at round trips of {ms} ms: {why}")))
 }
 
-/// A heartbeat has time for one round trip, and a leader's first word takes three (decision 0054).
-fn far_nodes_keep_a_new_leader(stage: &mut Stage) -> Played {
-    // All have dialled each other. Else nobody is elected: "Known, and not mended" in `docs/reliability.md`.
-    for node in [2, 3, 1] {
-        make_leader(stage, node)?;
-        stage.ms(3000)?;
-    }
+fn serves_at(stage: &mut Stage, round_trip_ms: u64) -> Played {
     for (one, other) in [(1, 2), (1, 3), (2, 3)] {
-        stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(70));
+        stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(round_trip_ms / 2));
     }
+    // Everybody must dial anew.
+    stage.cut_all_power()?;
+    stage.converges()?;
     outlives_its_leader(stage)?;
+    stays_calm(stage)
+}
+
+/// No election, and no connection is dropped.
+fn stays_calm(stage: &mut Stage) -> Played {
+    stage.converges()?;
+    // Those to a process that has died are gone by then.
+    stage.ms(3000)?;
     let leader = stage.leader()?;
     let group = stage.node(leader)?.group().clone();
-    let term = group.status().term;
-    stage.ms(15_000)?;
-    match group.status().term {
-        later if later == term => stage.reads(leader, "kunci", 700),
-        later => broken!("a site with nothing to do went from term {term} to {later}"),
+    let before = (group.status().term, stage.count("rpc_link_dropped"));
+    stage.ms(8000)?;
+    stage.reads(leader, "kunci", 700)?;
+    let after = (group.status().term, stage.count("rpc_link_dropped"));
+    if after != before {
+        broken!("term and dropped connections of a calm site went from {before:?} to {after:?}");
     }
+    Ok(())
 }
 
 fn outlives_its_leader(stage: &mut Stage) -> Played {
@@ -219,7 +228,25 @@ fn outlives_its_leader(stage: &mut Stage) -> Played {
     stage.cut_power(leader);
     stage.leader()?;
     stage.put(one, "kunci", 700, BYTES)?;
-    stage.reads(other, "kunci", 700)
+    stage.reads(other, "kunci", 700)?;
+    stage.boot(leader)
+}
+
+/// Each at its first try, through a gateway that sends 100 kB a second to each peer.
+fn thin_writes(stage: &mut Stage, count: u64, bytes: usize) -> Played {
+    let (_, one, _) = stage.followers()?;
+    stage.machine(one)?.net.set_rate(100_000);
+    stage.put_many(one, 0..count, bytes)?;
+    stage.converges()
+}
+
+/// The last waits for 8 s.
+fn chunks_queue_for_thin_links(stage: &mut Stage) -> Played {
+    thin_writes(stage, 16, 50_000)
+}
+
+fn a_chunk_outlasts_a_ping(stage: &mut Stage) -> Played {
+    thin_writes(stage, 1, 440_000)
 }
 
 /// Found by `tools/nemesis outage`: four chunks shared a sync, however small. So these would take 12.8 s at least.

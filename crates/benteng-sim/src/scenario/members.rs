@@ -164,8 +164,7 @@ fn a_newcomer_leads_who_was_away(stage: &mut Stage) -> Played {
         let leader = stage.site.node(leader);
         leader.is_some_and(|node| node.group().status().voters.contains(&NodeId(fresh)))
     })?;
-    let group = stage.node(leader)?.group().clone();
-    stage.run(async move { group.hand_over(NodeId(fresh)).await.map_err(|e| e.to_string()) })??;
+    stage.make_leader(fresh)?;
     stage.until("the newcomer leads", 30, |stage| {
         stage.site.node(fresh).is_some_and(|node| node.group().leader() == Some(NodeId(fresh)))
     })?;

@@ -1,7 +1,6 @@
 //! A machine is restored from an earlier copy of its disks (S3, decisions 0051 and 0054).
 
 use benteng_host::planted::Bug;
-use benteng_meta::ids::NodeId;
 
 use super::Scenario;
 use super::journal::small_log;
@@ -140,7 +139,7 @@ impl Fork {
 
     fn is_refused(&self, stage: &mut Stage) -> Played {
         // A copy that leads is found out as soon as it calls.
-        make_leader(stage, self.away)?;
+        stage.make_leader(self.away)?;
         stage.watch.expected.insert(self.keeper);
         stage.boot(self.keeper)?;
         match stage.ends(self.keeper, 20)? {
@@ -151,22 +150,13 @@ impl Fork {
     }
 }
 
-pub(super) fn make_leader(stage: &mut Stage, node: u64) -> Played {
-    let leader = stage.leader()?;
-    if leader != node {
-        let group = stage.node(leader)?.group().clone();
-        stage.run(async move { group.hand_over(NodeId(node)).await })?.map_err(|e| e.to_string())?;
-    }
-    Ok(())
-}
-
 /// Else the keeper gives up what only it still has.
 fn follows_no_fork(stage: &mut Stage) -> Played {
     Fork::make(stage, |_, _| Ok(()))?.is_refused(stage)
 }
 
 fn an_election(stage: &mut Stage, fork: &Fork) -> Played {
-    make_leader(stage, fork.victim)?;
+    stage.make_leader(fork.victim)?;
     stage.ms(13_000)
 }
 
