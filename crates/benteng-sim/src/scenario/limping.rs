@@ -211,7 +211,7 @@ fn stays_calm(stage: &mut Stage) -> Played {
     let leader = stage.leader()?;
     let group = stage.node(leader)?.group().clone();
     let before = (group.status().term, stage.count("rpc_link_dropped"));
-    stage.ms(8000)?;
+    stage.ms(15_000)?;
     stage.reads(leader, "kunci", 700)?;
     let after = (group.status().term, stage.count("rpc_link_dropped"));
     if after != before {
