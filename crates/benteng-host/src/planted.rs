@@ -123,6 +123,14 @@ bugs! {
     QueuedIsLate = "I7",
     /// A connection counts as silent while a long frame is on its way.
     LongFrameIsSilence = "I7",
+    /// A gateway proposes more small objects than the log takes in time.
+    LogFlooded = "I7",
+    /// A write waits for those ahead to find no quorum, and then looks for one itself.
+    OutageAwaitedTwice = "I7",
+    /// Every slow read asks further holders, though all are slow.
+    EveryReadHedges = "I7",
+    /// A read is given up for the time that it has waited behind others.
+    QueuedReadIsLate = "I7",
     /// Heartbeats wait for a disk that hangs until no other call finds a place.
     HeartbeatsPileUp = "I7",
     /// The log is purged behind a member that is down for a moment, however large the state is.

@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use benteng_consensus::Group;
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{Buffer, Clock, Mono, sleep};
 use benteng_keys::{FRAME_CIPHER, Sealed, frame_crcs_match};
 use benteng_meta::Revision;
@@ -85,16 +86,35 @@ pub(crate) struct Copies {
     epoch: Arc<AtomicU64>,
     /// Nodes that refused a chunk for want of room, and when (O6).
     full: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
-    /// When each node last kept a chunk of this one's.
-    kept: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
+    /// When each node last kept a chunk of this one's, or sent it bytes of one: both wait in one queue.
+    served: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
+    /// As [`Limits::queued_max`](crate::Limits::queued_max).
+    queued_max: Duration,
     clock: Arc<dyn Clock>,
 }
 
 impl Copies {
     /// Seen from `me`.
-    pub(crate) fn new(me: NodeId, disk: Disk, rpc: Arc<Rpc>, group: Group, clock: Arc<dyn Clock>) -> Copies {
+    pub(crate) fn new(
+        me: NodeId,
+        disk: Disk,
+        rpc: Arc<Rpc>,
+        group: Group,
+        clock: Arc<dyn Clock>,
+        queued_max: Duration,
+    ) -> Copies {
         let epoch = Arc::new(AtomicU64::new(group.epoch()));
-        Copies { me, disk, rpc, group, epoch, full: Arc::default(), kept: Arc::default(), clock }
+        Copies {
+            me,
+            disk,
+            rpc,
+            group,
+            epoch,
+            full: Arc::default(),
+            served: Arc::default(),
+            queued_max,
+            clock,
+        }
     }
 
     /// This node's own store.
@@ -121,13 +141,8 @@ impl Copies {
     }
 
     /// Keeps a copy on `node`; returns on which disks it is durable.
-    pub(crate) async fn put(
-        &self,
-        node: NodeId,
-        chunk: Chunk,
-        deadline: Duration,
-    ) -> Result<StoreId, CopyError> {
-        let done = self.put_on(node, chunk, deadline).await;
+    pub(crate) async fn put(&self, node: NodeId, chunk: Chunk) -> Result<StoreId, CopyError> {
+        let done = self.put_on(node, chunk).await;
         let mut full = self.full.lock().unwrap_or_else(PoisonError::into_inner);
         match &done {
             Err(CopyError::Full) => drop(full.insert(node, self.clock.now())),
@@ -136,18 +151,22 @@ impl Copies {
         }
         drop(full);
         if done.is_ok() {
-            self.kept.lock().unwrap_or_else(PoisonError::into_inner).insert(node, self.clock.now());
+            self.note_served(node);
         }
         done
     }
 
-    /// When a [`Copies::put`] to any of `nodes` last succeeded.
-    pub(crate) fn last_kept(&self, nodes: &[NodeId]) -> Option<Mono> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        nodes.iter().filter_map(|node| kept.get(node)).max().copied()
+    /// When any of `nodes` last kept or sent bytes of a chunk.
+    pub(crate) fn last_served(&self, nodes: &[NodeId]) -> Option<Mono> {
+        let served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
+        nodes.iter().filter_map(|node| served.get(node)).max().copied()
     }
 
-    async fn put_on(&self, node: NodeId, chunk: Chunk, deadline: Duration) -> Result<StoreId, CopyError> {
+    fn note_served(&self, node: NodeId) {
+        self.served.lock().unwrap_or_else(PoisonError::into_inner).insert(node, self.clock.now());
+    }
+
+    async fn put_on(&self, node: NodeId, chunk: Chunk) -> Result<StoreId, CopyError> {
         if node == self.me {
             fence::may_write(&self.group, chunk.origin)?;
             self.disk.append(chunk).await?;
@@ -155,7 +174,7 @@ impl Copies {
         }
         let (id, origin, frame_bytes) = (chunk.id, chunk.origin, chunk.frame_bytes);
         let put = wire::Put { id, origin, frame_bytes, frame_crcs: chunk.frame_crcs };
-        let parts = self.call(node, method::PUT, &put, vec![chunk.bytes], deadline).await?;
+        let parts = self.call(node, method::PUT, &put, vec![chunk.bytes], self.queued_max).await?;
         Ok(answer::<wire::PutAnswer>(node, &parts)?.store)
     }
 
@@ -178,14 +197,14 @@ impl Copies {
         id: ChunkId,
         frames: Range<u32>,
         reader: Origin,
-        deadline: Duration,
+        patience: Duration,
     ) -> Result<Bytes, CopyError> {
         if node == self.me {
             fence::may_read(&self.group, node, reader.incarnation)?;
             return self.disk.read(id, frames).await;
         }
         let read = wire::Read { id, start: frames.start, end: frames.end, reader: reader.incarnation };
-        let mut parts = self.call(node, method::READ, &read, Vec::new(), deadline).await?;
+        let mut parts = self.pull(node, method::READ, &read, patience).await?;
         match (parts.pop(), parts.is_empty()) {
             (Some(bytes), true) => Ok(bytes),
             _ => Err(CopyError::Failed(format!("node {node} answered a read with no bytes"))),
@@ -197,12 +216,12 @@ impl Copies {
         &self,
         node: NodeId,
         id: ChunkId,
-        deadline: Duration,
+        patience: Duration,
     ) -> Result<Chunk, CopyError> {
         if node == self.me {
             return self.disk.fetch(id).await;
         }
-        let parts = self.call(node, method::FETCH, &wire::Fetch { id }, Vec::new(), deadline).await?;
+        let parts = self.pull(node, method::FETCH, &wire::Fetch { id }, patience).await?;
         let put: wire::Put = answer(node, &parts)?;
         let bytes = parts.get(1).cloned().unwrap_or_default();
         if put.id != id || !frame_crcs_match(&bytes, &put.frame_crcs) {
@@ -325,6 +344,35 @@ impl Copies {
             return Err(CopyError::Failed(format!("node {node} lists chunks out of order")));
         }
         Ok((ids, next))
+    }
+
+    /// Asks for bytes of a chunk, and waits until `node` has served nothing for `patience`. It sends what was given up,
+    /// too, so to ask again would only lengthen its queue (decision 0056).
+    async fn pull<T: Versioned>(
+        &self,
+        node: NodeId,
+        method: u16,
+        message: &T,
+        patience: Duration,
+    ) -> Result<Vec<Bytes>, CopyError> {
+        let stands_still = async {
+            sleep(&*self.clock, patience).await;
+            while let Some(last) = self.last_served(&[node])
+                && self.clock.now().since(last) < patience
+                && !planted(Bug::QueuedReadIsLate)
+            {
+                self.clock.sleep_until(last + patience).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            answered = self.call(node, method, message, Vec::new(), self.queued_max) => {
+                answered.inspect(|_| self.note_served(node))
+            }
+            () = stands_still => {
+                Err(CopyError::Failed(format!("no answer for {patience:?}; look at its disk and link")))
+            }
+        }
     }
 
     async fn call<T: Versioned>(

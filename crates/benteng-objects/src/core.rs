@@ -10,12 +10,14 @@ use benteng_meta::ids::*;
 use benteng_meta::{BucketRow, UploadRow};
 
 use crate::budget::Budget;
+use crate::bulk::Bulk;
 use crate::by_id::ById;
 use crate::copy::Copies;
 use crate::findings::Findings;
 use crate::floors::{Floor, Floors};
 use crate::gateway::Gateway;
 use crate::heal;
+use crate::hedges::Hedges;
 use crate::keyring::Keys;
 use crate::leftovers::Leftovers;
 use crate::limits::{Limits, Rates};
@@ -36,6 +38,7 @@ pub(crate) struct Core {
     pub(crate) copies: Copies,
     pub(crate) slow_writers: Stragglers,
     pub(crate) slow_readers: Stragglers,
+    pub(crate) hedges: Hedges,
     pub(crate) seats: Seats,
     pub(crate) buckets: ById<BucketRow>,
     pub(crate) uploads: ById<UploadRow>,
@@ -44,6 +47,7 @@ pub(crate) struct Core {
     pub(crate) gateway: Gateway,
     pub(crate) floors: Arc<Floors>,
     pub(crate) writes: Budget,
+    pub(crate) bulk: Bulk,
     pub(crate) spools: Spools,
     pub(crate) reads: Budget,
     /// Pieces of more than one frame that wait in connections.

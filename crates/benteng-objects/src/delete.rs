@@ -7,7 +7,7 @@ use benteng_meta::ids::BucketId;
 use benteng_meta::{Answer, Command, DeleteKey, Match, Rejection, query};
 
 use crate::core::Core;
-use crate::{Bucket, Error, Result};
+use crate::{Bucket, Error, Result, bulk};
 
 /// Keys of one command.
 const KEYS_MAX: usize = 1000;
@@ -44,10 +44,20 @@ pub(crate) async fn objects(core: &Core, of: &Bucket, keys: Vec<DeleteKey>) -> R
     };
     let mut deleted = Vec::new();
     for keys in pieces {
-        let answer = core.group.propose(Command::DeleteObjects { bucket, keys }, None).await;
-        note(&mut deleted, answer.map_err(Error::from))?;
+        note(&mut deleted, propose(core, bucket, keys).await)?;
     }
     Ok(deleted)
+}
+
+async fn propose(core: &Core, bucket: BucketId, keys: Vec<DeleteKey>) -> Result<Answer> {
+    let turn = bulk::turn(core, keys.iter().map(encoded_bytes).sum()).await?;
+    turn.propose(Command::DeleteObjects { bucket, keys }).await
+}
+
+/// At most.
+fn encoded_bytes(key: &DeleteKey) -> usize {
+    let tags = if let Some(Match::Tags(tags)) = &key.if_match { tags.len() } else { 0 };
+    key.key.len() + TAG_BYTES * (1 + tags)
 }
 
 /// The keys of each command, in their order.
@@ -58,8 +68,7 @@ fn split(view: &dyn KvView, bucket: BucketId, keys: Vec<DeleteKey>) -> Result<Ve
         let object = query::object(view, bucket, &key.key)?;
         let its_rows =
             object.map_or(0, |row| u64::from(row.etag.parts.unwrap_or(1)) + u64::from(chunks_of(row.size)));
-        let tags = if let Some(Match::Tags(tags)) = &key.if_match { tags.len() } else { 0 };
-        let its_bytes = key.key.len() + TAG_BYTES * (1 + tags);
+        let its_bytes = encoded_bytes(&key);
         rows += its_rows;
         bytes += its_bytes;
         match pieces.last_mut() {

@@ -44,8 +44,7 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
         let lacking = wanted.iter().copied().filter(|node| !durable.contains_key(node));
         let takes = |node: &NodeId| core.copies.takes(*node) && core.slow_writers.admit(*node, clock.now());
         let (mut asked, mut reserve): (Vec<NodeId>, Vec<NodeId>) = lacking.partition(takes);
-        let put =
-            |node| async move { (node, core.copies.put(node, chunk.clone(), core.limits.queued_max).await) };
+        let put = |node| async move { (node, core.copies.put(node, chunk.clone()).await) };
         let mut pending: FuturesUnordered<_> = asked.iter().copied().map(put).collect();
         let (mut hedged_at, mut overdue) = (None, false);
         loop {
@@ -105,7 +104,7 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
 /// every chunk is given up just as it is sent (decision 0055).
 fn extension(core: &Core, asked: &[NodeId], began: Mono) -> Option<Mono> {
     let later =
-        (core.copies.last_kept(asked)? + core.limits.copy_deadline).min(began + core.limits.queued_max);
+        (core.copies.last_served(asked)? + core.limits.copy_deadline).min(began + core.limits.queued_max);
     (later > core.host.clock.now() && !planted(Bug::QueuedIsLate)).then_some(later)
 }
 

@@ -12,7 +12,7 @@ use crate::core::Core;
 use crate::layout::Layout;
 use crate::{authentic, seats};
 
-/// How long a peer may take for a whole chunk.
+/// How long a whole chunk is waited for from a peer that sends nothing else.
 const FETCH: Duration = Duration::from_secs(10);
 
 /// What became of a copy.

@@ -17,6 +17,7 @@ mod authentic; // whether a copy is what its writer sealed
 mod body; // cuts a request body into chunks
 mod bucket; // buckets, listings
 mod budget; // admission by bytes
+mod bulk; // how much of its clients' bytes a gateway proposes at once
 mod by_id; // rows that stand under a name, by their id
 mod commit; // from stored chunks to a committed row
 mod compare; // holders of a group compare what they have
@@ -38,6 +39,7 @@ mod gateway; // the life of this process
 mod gauges; // figures for dashboards
 mod get; // GET and HEAD
 mod heal; // makes one copy good
+mod hedges; // how many slow reads may ask another holder
 mod introduce; // newcomers whom this node does not know
 mod keyring; // keys of buckets and blobs
 mod layout; // who holds a chunk

@@ -17,16 +17,16 @@ pub struct Limits {
     pub body_max: u64,
     /// After this, a chunk's write is acknowledged with the minimum of copies; later if those were slow, too.
     pub hedge: Duration,
-    /// After this, a read asks one more holder.
+    /// After this, a read may ask one more holder.
     pub read_hedge: Duration,
     /// Pages of listings that are made at once. Each has a thread of its own meanwhile: more than there are processors to
     /// spare only take turns.
     pub listings: usize,
     /// How long a chunk's write waits for holders that finish no chunk at all.
     pub copy_deadline: Duration,
-    /// How long a chunk of a body that was admitted may wait behind others: for room, and again for its holders.
+    /// How long a chunk of a transfer that was admitted may wait behind others: for room, and again for its holders.
     pub queued_max: Duration,
-    /// How long one peer may take for a read.
+    /// How long a read waits for a peer that serves nothing else either.
     pub read_deadline: Duration,
     /// Longest life of one read's body: floors pass it afterwards (O5).
     pub transfer_max: Duration,

@@ -16,6 +16,7 @@ use benteng_rpc::{Rpc, Secure, Server, Service};
 use bytes::Bytes;
 
 use crate::budget::Budget;
+use crate::bulk::Bulk;
 use crate::by_id::ById;
 use crate::copy::Copies;
 use crate::core::Core;
@@ -23,6 +24,7 @@ use crate::disk::Disk;
 use crate::findings::Findings;
 use crate::floors::Floors;
 use crate::gateway::Gateway;
+use crate::hedges::Hedges;
 use crate::keyring::Keys;
 use crate::leftovers::Leftovers;
 use crate::limits::{Limits, Rates};
@@ -193,7 +195,14 @@ impl Node {
         router.set(services.clone());
 
         let limits = limits.clamped();
-        let copies = Copies::new(me, Disk(store.clone()), rpc.clone(), group.clone(), host.clock.clone());
+        let copies = Copies::new(
+            me,
+            Disk(store.clone()),
+            rpc.clone(),
+            group.clone(),
+            host.clock.clone(),
+            limits.queued_max,
+        );
         let core = Arc::new(Core {
             blob_ids: Neighbours::default(),
             me,
@@ -201,6 +210,7 @@ impl Node {
             copies,
             slow_writers: Stragglers::new("writes"),
             slow_readers: Stragglers::new("reads"),
+            hedges: Hedges::default(),
             seats: Seats::default(),
             buckets: ById::default(),
             uploads: ById::default(),
@@ -208,6 +218,7 @@ impl Node {
             gateway: Gateway::new(me),
             floors: Arc::new(Floors::default()),
             writes: Budget::new("writes", limits.write_bytes, limits.admission),
+            bulk: Bulk::new(limits.admission),
             spools: Spools::new(dir.join("spool")),
             reads: Budget::new("reads", limits.read_bytes, limits.admission),
             downloads: Budget::new("downloads", limits.read_bytes, limits.admission),

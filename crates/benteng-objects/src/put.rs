@@ -15,10 +15,10 @@ use crate::get::{Purpose, open};
 use crate::keyring::Keys;
 use crate::once::{self, Offered};
 use crate::read::Consumer;
-use crate::write::{Incoming, Place, Stored, StoredBytes, store_body};
+use crate::write::{Incoming, Place, Stored, StoredBytes, StoredChunks, store_body};
 use crate::{
     BodyError, BodyIn, Bucket, CopySource, Error, GetOptions, Got, HotTable, PutDone, PutOptions, Result,
-    SentChecksum, bucket,
+    SentChecksum, bucket, bulk,
 };
 
 /// Stores an object.
@@ -58,6 +58,25 @@ pub(crate) async fn put_hot(core: &Arc<Core>, to: &Bucket, table: &HotTable, row
     store(core, to, key, Described::default(), Condition::default(), incoming, Some(table)).await
 }
 
+/// A stored body whose command may be proposed now.
+enum Ready<'a> {
+    Inline(Bytes, bulk::Turn<'a>),
+    /// Needs no turn: its command is small, and to refuse it would waste its chunks.
+    Chunks(Box<StoredChunks>),
+}
+
+impl<'a> Ready<'a> {
+    async fn wait(core: &'a Core, key: &str, bytes: StoredBytes) -> Result<Ready<'a>> {
+        match bytes {
+            StoredBytes::Inline(sealed) => {
+                let turn = bulk::turn(core, key.len() + sealed.len()).await?;
+                Ok(Ready::Inline(sealed, turn))
+            }
+            StoredBytes::Chunks(stored) => Ok(Ready::Chunks(stored)),
+        }
+    }
+}
+
 async fn store(
     core: &Arc<Core>,
     to: &Bucket,
@@ -77,6 +96,7 @@ async fn store(
     let (dek, wrapped) = Keys::new_dek(&bucket_key, blob, random);
     let place = Place { dek: &dek, part: PartNumber(1), inline: Some(core.limits.inline) };
     let Stored { size, md5, checksum, bytes } = store_body(core, &place, incoming).await?;
+    let ready = Ready::wait(core, key, bytes).await?;
 
     let etag = ETag { md5, parts: None };
     // Only now: a client can hold its body back until the table is there.
@@ -100,13 +120,13 @@ async fn store(
         };
         command(put, hot)
     };
-    let committed = match bytes {
-        StoredBytes::Inline(sealed) => match core.group.propose(make(NewBody::Inline(sealed)), None).await {
+    let committed = match ready {
+        Ready::Inline(sealed, turn) => match turn.propose(make(NewBody::Inline(sealed))).await {
             Ok(Answer::Committed(at)) => Ok(at),
             Ok(other) => Err(Error::Unknown { why: format!("the commit answered {other:?}") }),
-            Err(e) => Err(Error::from(e)),
+            Err(e) => Err(e),
         },
-        StoredBytes::Chunks(stored) => {
+        Ready::Chunks(stored) => {
             let part = PartNumber(1);
             let facts = PartFacts { blob, part, size, md5, checksum: Some(checksum.clone()) };
             commit_chunks(core, &facts, stored, |part| make(NewBody::Chunks(part))).await

@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use benteng_host::{Fut, Mono};
 use benteng_keys::{Dek, Opener, PartLayout};
@@ -61,6 +62,8 @@ pub(crate) struct Reading {
     ahead: Ahead<(Bytes, Permit)>,
     /// Fetched before the answer began.
     first: Option<Bytes>,
+    /// How long the next piece may wait for room. Under overload new reads are refused, and none is broken off.
+    wait: Duration,
 }
 
 impl Reading {
@@ -95,6 +98,7 @@ impl Reading {
             wants: Box::new(wants),
             ahead: Ahead::default(),
             first: None,
+            wait: core.limits.admission,
         })
     }
 
@@ -119,7 +123,9 @@ impl Reading {
             piece
         } else {
             let Some((want, share)) = self.want() else { return Ok(None) };
-            let permit = self.core.reads.take(&*self.core.host.clock, want.piece.cipher.len()).await?;
+            let Core { reads, host, limits, .. } = &*self.core;
+            let permit = reads.take_within(&*host.clock, want.piece.cipher.len(), self.wait).await?;
+            self.wait = limits.queued_max;
             self.fetching(want, permit, share)
         };
         let (bytes, _permit) = if let Poll::Ready(there) = futures::poll!(&mut piece) {

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Buffer, probe, sleep};
+use benteng_host::{Buffer, probe, sleep, timeout};
 use benteng_keys::{Opener, Piece};
 use benteng_meta::ids::*;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use tokio::sync::SemaphorePermit;
 
 use crate::copy::CopyError;
 use crate::core::Core;
@@ -83,16 +84,25 @@ async fn race(
     let ask = |node| async move { (node, fetch_from(core, node, reader, want).await) };
     let (began, mut unasked) = (clock.now(), nodes.iter());
     let (mut pending, mut failures) = (FuturesUnordered::new(), Vec::new());
+    // Once it hedges: whom it had waited for.
+    let (mut doubted, mut turn) = (None, None);
     loop {
-        pending.extend(unasked.next().copied().map(ask));
+        let asked = unasked.next().copied();
+        pending.extend(asked.map(ask));
         let answer = tokio::select! {
             biased;
             answer = pending.next() => answer,
-            () = async { sleep(clock, core.limits.read_hedge).await }, if unasked.len() > 0 => continue,
+            () = time_to_hedge(core, asked == Some(core.me), &mut turn), if unasked.len() > 0 => {
+                doubted = doubted.or(asked);
+                continue;
+            }
         };
         match answer {
             Some((winner, Ok(plain))) => {
                 core.slow_readers.kept_up(winner);
+                if doubted == Some(winner) {
+                    core.hedges.was_in_vain(began, clock.now());
+                }
                 for overtaken in nodes.iter().take_while(|node| **node != winner) {
                     if failures.iter().all(|(failed, _)| failed != overtaken) {
                         core.slow_readers.was_late(*overtaken, began, clock.now());
@@ -104,6 +114,19 @@ async fn race(
             None => return (None, failures),
         }
     }
+}
+
+/// Ends when a read may ask one more holder. `of_own_disk`: it has asked that last, where no deadline would end its wait.
+async fn time_to_hedge<'a>(core: &'a Core, of_own_disk: bool, turn: &mut Option<SemaphorePermit<'a>>) {
+    let (clock, limits) = (&*core.host.clock, &core.limits);
+    sleep(clock, limits.read_hedge).await;
+    if turn.is_none() && !planted(Bug::EveryReadHedges) {
+        let most = if of_own_disk { limits.read_deadline } else { limits.queued_max };
+        // Boxed, so that the futures of fast reads stay small.
+        *turn = timeout(clock, most, Box::pin(core.hedges.turn(clock))).await.ok().flatten();
+    }
+    probe("read_hedged");
+    metrics::counter!("benteng_objects_hedged_reads_total").increment(1);
 }
 
 async fn fetch_from(

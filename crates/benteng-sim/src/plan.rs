@@ -135,6 +135,11 @@ impl Plan {
         }
     }
 
+    /// A calm one in long ticks, for scripts in which much time passes.
+    pub(crate) fn coarse() -> Plan {
+        Plan { tick: Duration::from_millis(5), ..Plan::calm() }
+    }
+
     /// One without faults, for scripts.
     pub(crate) fn calm() -> Plan {
         Plan {

@@ -81,6 +81,7 @@ pub const SCRIPTED_PROBES: &[&str] = &[
     "looked_up_again",
     "own_copy_did_not_authenticate",
     "peer_copy_did_not_authenticate",
+    "read_hedged",
     "rpc_deaf_peer",
     "slow_leader_resigns",
     "snapshot_switch_completed_at_boot",

@@ -4,6 +4,7 @@
 mod behind; // S4, S5, I7: a member that is far behind
 mod clocks; // C4: site time among clocks that are wrong
 mod commands; // C: what comes twice, late, past its deadline
+mod crowds; // I7: more at once than the links carry
 mod device; // I4: what rots beneath the page cache, and sectors that cannot be read
 mod honest; // I: copies, conditions, damage; K: nonces
 mod journal; // J: torn tails, damage, failed syncs, recycling
@@ -72,6 +73,7 @@ pub fn all() -> Vec<Scenario> {
         behind::ALL,
         lasting::ALL,
         limping::ALL,
+        crowds::ALL,
         commands::ALL,
         clocks::ALL,
         objects::ALL,

@@ -17,13 +17,13 @@ pub(super) const ALL: &[Scenario] = &[
         &[Bug::DeadLeaderMourned],
         full_nodes_replace_a_dead_leader,
     )
-    .with(coarse),
+    .with(Plan::coarse),
     Scenario::new("o6_the_only_disk_with_room_hangs", &[Bug::HandedToTheHung], the_only_disk_with_room_hangs)
-        .with(coarse),
+        .with(Plan::coarse),
     Scenario::new("o6_the_second_of_two_is_full", &[Bug::OnlyAMajorityIsFull], the_second_of_two_is_full)
         .with(two),
     Scenario::new("o6_one_is_dead_and_one_is_full", &[Bug::OnlyAMajorityIsFull], one_is_dead_and_one_is_full)
-        .with(coarse),
+        .with(Plan::coarse),
     Scenario::new(
         "o5_a_disk_that_hangs_holds_no_floor",
         &[Bug::FrozenFloorRenewed],
@@ -38,26 +38,23 @@ pub(super) const ALL: &[Scenario] = &[
     .with(alone),
     Scenario::new("o3_all_holders_are_replaced", &[Bug::ReplacedHoldersAwaited], all_holders_are_replaced)
         .with(alone),
-    Scenario::new("s8_a_move_outlasts_a_crash", &[Bug::MoveUnflushed], a_move_outlasts_a_crash).with(coarse),
+    Scenario::new("s8_a_move_outlasts_a_crash", &[Bug::MoveUnflushed], a_move_outlasts_a_crash)
+        .with(Plan::coarse),
     Scenario::new("s1_who_is_alone_is_not_ready", &[Bug::DeadLeaderMourned], who_is_alone_is_not_ready)
-        .with(coarse),
+        .with(Plan::coarse),
 ];
 
-fn coarse() -> Plan {
-    Plan { tick: Duration::from_millis(5), ..Plan::calm() }
-}
-
 fn two() -> Plan {
-    Plan { founders: 2, ..coarse() }
+    Plan { founders: 2, ..Plan::coarse() }
 }
 
 fn alone() -> Plan {
-    Plan { founders: 1, ..coarse() }
+    Plan { founders: 1, ..Plan::coarse() }
 }
 
 /// Just longer than renewals are apart.
 fn short_floors() -> Plan {
-    Plan { floor_void: Duration::from_secs(130), ..coarse() }
+    Plan { floor_void: Duration::from_secs(130), ..Plan::coarse() }
 }
 
 /// These disks fill, and the site comes to take deletes only.

@@ -11,31 +11,28 @@ use crate::site::name;
 use crate::stage::{Played, Stage, broken};
 
 pub(super) const ALL: &[Scenario] = &[
-    Scenario::new("s2_the_leaders_disk_hangs", &[Bug::HungLeaderStays], the_leaders_disk_hangs).with(coarse),
-    Scenario::new("s2_the_leaders_disk_limps", &[], the_leaders_disk_limps).with(coarse),
+    Scenario::new("s2_the_leaders_disk_hangs", &[Bug::HungLeaderStays], the_leaders_disk_hangs)
+        .with(Plan::coarse),
+    Scenario::new("s2_the_leaders_disk_limps", &[], the_leaders_disk_limps).with(Plan::coarse),
     Scenario::new("i7_a_disk_hangs_for_minutes", &[Bug::HeartbeatsPileUp], a_disk_hangs_for_minutes)
-        .with(coarse),
-    Scenario::new("i7_a_holder_limps", &[Bug::StragglersAwaited], a_holder_limps).with(coarse),
-    Scenario::new("i7_no_read_of_a_disk_ends", &[], no_read_of_a_disk_ends).with(coarse),
-    Scenario::new("i1_a_straggler_stands_in", &[], a_straggler_stands_in).with(coarse),
+        .with(Plan::coarse),
+    Scenario::new("i7_a_holder_limps", &[Bug::StragglersAwaited], a_holder_limps).with(Plan::coarse),
+    Scenario::new("i7_no_read_of_a_disk_ends", &[], no_read_of_a_disk_ends).with(Plan::coarse),
+    Scenario::new("i1_a_straggler_stands_in", &[], a_straggler_stands_in).with(Plan::coarse),
     Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad, Bug::SlowIsDown], all_disks_are_slow)
-        .with(coarse),
-    Scenario::new("s1_slow_disks_elect", &[], slow_disks_elect).with(coarse),
+        .with(Plan::coarse),
+    Scenario::new("s1_slow_disks_elect", &[], slow_disks_elect).with(Plan::coarse),
     Scenario::new("s1_far_nodes_write_and_elect", &[Bug::DialledInVain], far_nodes_write_and_elect)
-        .with(coarse),
+        .with(Plan::coarse),
     Scenario::new("i7_chunks_queue_for_thin_links", &[Bug::QueuedIsLate], chunks_queue_for_thin_links)
-        .with(coarse),
+        .with(Plan::coarse),
     Scenario::new("i7_a_chunk_outlasts_a_ping", &[Bug::LongFrameIsSilence], a_chunk_outlasts_a_ping)
-        .with(coarse),
-    Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(coarse),
+        .with(Plan::coarse),
+    Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(Plan::coarse),
 ];
 
 /// Too large to ride in a command.
 const BYTES: usize = 9000;
-
-fn coarse() -> Plan {
-    Plan { tick: Duration::from_millis(5), ..Plan::calm() }
-}
 
 fn syncs_take(stage: &Stage, node: u64, ms: u64) -> Played {
     let sync = Duration::from_millis(ms);
@@ -229,6 +226,12 @@ fn outlives_its_leader(stage: &mut Stage) -> Played {
     stage.leader()?;
     stage.put(one, "kunci", 700, BYTES)?;
     stage.reads(other, "kunci", 700)?;
+    let group = stage.node(one)?.group().clone();
+    let term = group.status().term;
+    stage.ms(15_000)?;
+    if group.status().term != term {
+        broken!("the two that are left went from term {term} to {}", group.status().term);
+    }
     stage.boot(leader)
 }
 
