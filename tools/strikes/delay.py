@@ -14,6 +14,7 @@ class Delay:
         fork = multiprocessing.get_context("fork")
         # Seconds of one way, by node. Of two the longer counts.
         self.ways = fork.RawArray("d", 256)
+        self.carried = fork.RawValue("Q")
         self.devices = {node: self.lay(node) for node in network.names}
         self.process = fork.Process(target=self.carry, daemon=True)
         self.process.start()
@@ -37,6 +38,10 @@ class Delay:
             self.network.inside(name, "tc", "qdisc", "replace", "dev", "far", "root", "tbf", "rate", f"{mbit}mbit",
                                 "burst", "32k", "latency", "20ms")
 
+    def sent_mib(self):
+        """By all nodes to each other so far, with the headers of packets."""
+        return self.carried.value >> 20
+
     def carry(self):
         # A network does not wait for a processor.
         os.nice(-15)
@@ -54,7 +59,7 @@ class Delay:
                             heapq.heappush(under_way, (due, next(numbers), receiver, packet))
             while under_way and under_way[0][0] <= time.monotonic():
                 _, _, receiver, packet = heapq.heappop(under_way)
-                os.write(self.devices[receiver], packet)
+                self.carried.value += os.write(self.devices[receiver], packet)
 
     def close(self):
         self.process.kill()

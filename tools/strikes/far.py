@@ -14,17 +14,25 @@ RESUME_MAX = 30.0
 
 
 def run(binary, folder, options, draw):
+    with site(binary, folder, 3) as (cluster, delay):
+        return strike(cluster, delay, draw)
+
+
+@contextlib.contextmanager
+def site(binary, folder, nodes):
+    """A healthy cluster of so many, and the ways between them."""
     with contextlib.ExitStack() as stack:
         cluster = Cluster(binary, folder, netns=True, limits="[limits]\nworkers = 1\n")
         stack.callback(cluster.stop)
         cluster.form()
-        cluster.add()
-        cluster.add()
-        return strike(cluster, stack.enter_context(contextlib.closing(Delay(cluster.network))), draw)
+        for _ in range(nodes - 1):
+            cluster.add()
+        delay = stack.enter_context(contextlib.closing(Delay(cluster.network)))
+        cluster.settle(HEAL_MAX)
+        yield cluster, delay
 
 
 def strike(cluster, delay, draw):
-    cluster.settle(HEAL_MAX)
     load, breaches = Load(cluster, draw, workers=1, light=True), []
     load.start()
     for count, round_trip, mbit in WAYS:
