@@ -58,6 +58,8 @@ struct Range {
     /// Empty: the end.
     last: Vec<u8>,
     worth: u64,
+    /// The part of it that is owed to flushed tables.
+    of_seeks: u64,
     /// Whether a detour was made here since the last look. If not, writes may have merged it meanwhile.
     fresh: bool,
 }
@@ -81,7 +83,8 @@ impl Detours {
         if worth == 0 {
             return;
         }
-        let mut range = Range { first: first.to_vec(), last: last.to_vec(), worth, fresh: true };
+        let of_seeks = worth - detour.worth(0);
+        let mut range = Range { first: first.to_vec(), last: last.to_vec(), worth, of_seeks, fresh: true };
         let mut ranges = self.ranges();
         ranges.extract_if(.., |known| known.meets(first, last)).for_each(|known| range.join(known));
         if ranges.len() >= RANGES_MAX {
@@ -118,10 +121,11 @@ impl Detours {
     /// Returns the pause before the next.
     fn turn(&self, db: &DB) -> io::Result<Duration> {
         let count = |name: &properties::PropName| db.property_int_value(name).map_err(io_error);
-        self.flushed.store(count(&properties::num_files_at_level(0))?.unwrap_or(0), Ordering::Relaxed);
+        // In this order, or one that ends in between would go unseen.
+        let is_merging = count(properties::NUM_RUNNING_COMPACTIONS)? != Some(0);
+        self.set_flushed(count(&properties::num_files_at_level(0))?.unwrap_or(0));
         let fresh = self.take_fresh();
-        let is_wanted = !fresh.is_empty() && !self.met_damage();
-        if !is_wanted || count(properties::NUM_RUNNING_COMPACTIONS)? != Some(0) {
+        if fresh.is_empty() || is_merging || self.met_damage() {
             return Ok(LOOK_EVERY);
         }
         let device = disk::space(db.path())?;
@@ -136,12 +140,23 @@ impl Detours {
         options.set_exclusive_manual_compaction(false);
         // It tells no error. As after any merge that fails, the next write does.
         db.compact_range_opt(Some(&range.first), Some(&range.last).filter(|last| !last.is_empty()), &options);
-        self.flushed.store(0, Ordering::Relaxed);
+        self.set_flushed(0);
         self.ranges().retain(|known| !known.meets(&range.first, &range.last));
         let (took, bytes) = (began.elapsed(), range.cost(&tables));
         metrics::counter!("benteng_kv_merges_for_scans_total").increment(1);
         tracing::info!(store = %db.path().display(), bytes, ?took, "a merge for slow scans has ended");
         Ok((took * REST).max(LOOK_EVERY))
+    }
+
+    /// Fewer than before: a merge has done what seeks asked for. Whether it took tombstones along, the next scan tells.
+    fn set_flushed(&self, tables: u64) {
+        if self.flushed.swap(tables, Ordering::Relaxed) > tables {
+            self.ranges().retain_mut(|range| {
+                range.worth -= std::mem::take(&mut range.of_seeks);
+                range.fresh = false;
+                range.worth > 0
+            });
+        }
     }
 
     fn take_fresh(&self) -> Vec<Range> {
@@ -180,6 +195,7 @@ impl Range {
 
     fn join(&mut self, other: Range) {
         self.worth = self.worth.saturating_add(other.worth);
+        self.of_seeks = self.of_seeks.saturating_add(other.of_seeks);
         if other.first < self.first {
             self.first = other.first;
         }

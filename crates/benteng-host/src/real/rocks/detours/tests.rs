@@ -136,6 +136,23 @@ async fn s6_no_scan_sends_a_merge_into_damage_that_is_known() {
     }
 }
 
+/// Found by `tools/nemesis listing`: the whole store was written twice in a row.
+#[test]
+fn what_writes_have_merged_is_not_merged_again_for_earlier_seeks() {
+    let dir = tempfile::tempdir().expect("tests have a temporary directory");
+    let (db, detours) = (DB::open_default(dir.path()).expect("opens"), Detours::default());
+    for _ in 0..FLUSHED_MIN {
+        db.put("a", "").and_then(|()| db.flush()).expect("writes");
+    }
+    detours.turn(&db).expect("looks");
+    detours.note(b"a", b"c", Detour { seeks: 100_000, ..Detour::default() });
+    detours.note(b"b", b"d", worth(7));
+    db.compact_range::<&[u8], &[u8]>(None, None);
+    detours.turn(&db).expect("looks");
+    // A merge would have left none.
+    assert_eq!(detours.ranges().iter().map(|range| range.worth).collect::<Vec<_>>(), [7 * MIB]);
+}
+
 #[test]
 fn ordinary_scans_are_worth_nothing() {
     assert_eq!(Detour { rows: 1, tombstones: 200, seeks: 0 }.worth(9), 0);
@@ -172,7 +189,8 @@ fn o6_a_range_is_merged_if_that_pays_and_there_is_room() {
             num_deletions: 0,
         });
     let is_merged = |worth: u64, room: u64| {
-        let range = Range { first: "b".into(), last: "d".into(), worth: worth * MIB, fresh: true };
+        let range =
+            Range { first: "b".into(), last: "d".into(), worth: worth * MIB, of_seeks: 0, fresh: true };
         worthiest(vec![range], &tables, room * MIB).is_some()
     };
     assert_eq!([is_merged(30, 30), is_merged(29, 99), is_merged(99, 29)], [true, false, false]);
