@@ -1,6 +1,6 @@
 //! Snapshots that a leader offers: pulled and handed to Raft, one at a time (S5).
 //!
-//! A transfer may take an hour, and one lost heartbeat costs the connection on which it was offered. So it belongs to no
+//! A transfer may take an hour, and a silent second costs the connection on which it was offered. So it belongs to no
 //! call: the leader offers the same again, and hears how it has ended (decision 0033).
 
 use std::sync::Weak;

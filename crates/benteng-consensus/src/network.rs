@@ -27,6 +27,7 @@ use crate::log::LogStore;
 use crate::machine::SnapshotData;
 use crate::methods::{self, code};
 use crate::notices::{Awaited, Thinned};
+use crate::settings::CALL_DEADLINE;
 use crate::snapshot::{AGAIN, Sessions, is_cut_off};
 use crate::types::{Address, Types, Vote};
 use crate::wire::*;
@@ -93,14 +94,9 @@ impl Member {
         Request { method, group: self.network.group, epoch: self.network.epoch, parts: vec![body] }
     }
 
-    async fn ask<A: Versioned, B: Versioned>(
-        &self,
-        method: u16,
-        question: &A,
-        deadline: Duration,
-    ) -> Result<B, RPCError<Types>> {
+    async fn ask<A: Versioned, B: Versioned>(&self, method: u16, question: &A) -> Result<B, RPCError<Types>> {
         let request = self.request(method, codec::encode(question));
-        answer_in(self.network.rpc.call(self.target, Lane::Unary, request, deadline).await)
+        answer_in(self.network.rpc.call(self.target, Lane::Unary, request, CALL_DEADLINE).await)
     }
 
     /// Each side tells the other what it has acknowledged. Errors: also if one of them has forgotten that (S3).
@@ -118,14 +114,14 @@ impl Member {
     }
 
     /// What a leader does before it may change the member's log. Each step is done once: a heartbeat over a long way
-    /// has time for one of them.
-    async fn introduce(&self, vote: WireVote, deadline: Duration) -> Result<(), RPCError<Types>> {
+    /// has no time for all.
+    async fn introduce(&self, vote: WireVote) -> Result<(), RPCError<Types>> {
         // First: a leader that is an earlier copy ends, not the member that knows so.
         if !self.compared.load(Ordering::Relaxed) {
-            self.compare(deadline).await?;
+            self.compare(CALL_DEADLINE).await?;
         }
         if !self.told.load(Ordering::Relaxed) {
-            self.tell_history(vote, deadline).await?;
+            self.tell_history(vote, CALL_DEADLINE).await?;
         }
         Ok(())
     }
@@ -162,9 +158,8 @@ impl Member {
     async fn append_one(
         &self,
         rpc: &AppendEntriesRequest<Types>,
-        deadline: Duration,
     ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
-        let answer: WireAppended = self.ask(methods::APPEND, &WireAppend::from(rpc), deadline).await?;
+        let answer: WireAppended = self.ask(methods::APPEND, &WireAppend::from(rpc)).await?;
         Ok(answer.into())
     }
 }
@@ -182,7 +177,6 @@ struct Session<'s, S> {
     stream: Option<(Inbound, Task)>,
     /// Requests of the stream that have no answer yet.
     owed: Arc<AtomicU64>,
-    deadline: Duration,
 }
 
 impl<S> Session<'_, S>
@@ -193,7 +187,7 @@ where
     async fn next(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
         let answer = self.exchange().await?;
         Some(match answer {
-            Ok(Err(StreamAppendError::Conflict(_))) => self.member.compare(self.deadline).await.and(answer),
+            Ok(Err(StreamAppendError::Conflict(_))) => self.member.compare(CALL_DEADLINE).await.and(answer),
             answer => answer,
         })
     }
@@ -203,12 +197,12 @@ where
             // Nothing may fail before this: Raft's pause after a failure lies in the input.
             let request = self.input.as_mut()?.next().await?;
             // A leader's first word may cut entries off.
-            if let Err(e) = self.member.introduce((&request.vote).into(), self.deadline).await {
+            if let Err(e) = self.member.introduce((&request.vote).into()).await {
                 return Some(Err(e));
             }
             if request.entries.is_empty() {
                 // Dialling a stream for each heartbeat would cost more than the heartbeat.
-                let answer = self.member.append_one(&request, self.deadline).await;
+                let answer = self.member.append_one(&request).await;
                 if is_stuck(&self.member.network.log, &request) && matches!(answer, Ok(Ok(_))) {
                     let why = std::io::Error::other("its next entry is damaged here; a snapshot follows");
                     return Some(Err(RPCError::Unreachable(Unreachable::new(&why))));
@@ -256,7 +250,7 @@ where
     ) -> Result<(Inbound, Task), benteng_rpc::Error> {
         let network = &self.member.network;
         let opening = self.member.request(methods::APPEND_STREAM, bytes::Bytes::new());
-        let (outbound, inbound) = network.rpc.open_stream(self.member.target, opening, self.deadline).await?;
+        let (outbound, inbound) = network.rpc.open_stream(self.member.target, opening, CALL_DEADLINE).await?;
         outbound.send(vec![codec::encode(&WireAppend::from(&first))]).await?;
         let thinned = |input| Thinned::new(input, network.host.clock.clone(), &network.awaited);
         let input = self.input.take().map(thinned);
@@ -285,9 +279,9 @@ impl RaftNetworkV2<Types> for Member {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let result = self.append_one(&rpc, option.soft_ttl()).await?;
+        let result = self.append_one(&rpc).await?;
         Ok(match result {
             Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
             Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
@@ -298,7 +292,7 @@ impl RaftNetworkV2<Types> for Member {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<
         's,
         Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
@@ -307,8 +301,7 @@ impl RaftNetworkV2<Types> for Member {
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
         let member: &'s Member = self;
-        let deadline = option.soft_ttl();
-        let session = Session { member, input: Some(input), stream: None, owed: Arc::default(), deadline };
+        let session = Session { member, input: Some(input), stream: None, owed: Arc::default() };
         let answers = futures::stream::unfold(Some(session), |session| async move {
             let mut session = session?;
             let answer = session.next().await?;
@@ -322,23 +315,22 @@ impl RaftNetworkV2<Types> for Member {
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let wire = WireVoteRequest::from(&rpc);
-        // All the time that Raft gives: a vote takes two syncs (J3).
-        let vote = self.ask::<_, WireVoteResponse>(methods::VOTE, &wire, option.hard_ttl());
+        let vote = self.ask::<_, WireVoteResponse>(methods::VOTE, &wire);
         // It counts only between two who have forgotten nothing.
-        let (answer, ()) = try_join(vote, self.compare(option.hard_ttl())).await?;
+        let (answer, ()) = try_join(vote, self.compare(CALL_DEADLINE)).await?;
         Ok(answer.into())
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let wire = WireVoteRequest::from(&rpc);
-        let answer: WireVoteResponse = self.ask(methods::PRE_VOTE, &wire, option.soft_ttl()).await?;
+        let answer: WireVoteResponse = self.ask(methods::PRE_VOTE, &wire).await?;
         Ok(answer.into())
     }
 
@@ -369,10 +361,10 @@ impl RaftNetworkV2<Types> for Member {
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let wire = WireTransfer::from(&rpc);
-        let _: WireVote = self.ask(methods::TRANSFER_LEADER, &wire, option.soft_ttl()).await?;
+        let _: WireVote = self.ask(methods::TRANSFER_LEADER, &wire).await?;
         Ok(Ok(()))
     }
 }

@@ -17,6 +17,8 @@ use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioWatch};
 use tokio::runtime::{Handle, Id};
 
+use crate::settings::patience;
+
 /// The host of one runtime and the tasks that openraft started there.
 struct Registered {
     host: Host,
@@ -210,7 +212,7 @@ impl AsyncRuntime for HostRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Timeout<F> {
-        Timeout { future: Box::pin(future), alarm: HostRuntime::sleep(duration) }
+        Timeout { future: Box::pin(future), alarm: HostRuntime::sleep(patience(duration)) }
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: HostInstant, future: F) -> Timeout<F> {

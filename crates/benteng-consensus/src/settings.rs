@@ -1,12 +1,23 @@
 //! How Raft is set, and why. The times bound the network and the disks that a site may have: `docs/operations.md`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
 use benteng_meta::ids::GroupId;
 use openraft::{Config, SnapshotPolicy};
 
 use crate::{Error, Result};
+
+/// How long a member may take to answer a heartbeat or a vote: nearly a leader's lease. openraft allows a heartbeat only
+/// the time until the next, and a router's full queue takes longer (decision 0057).
+pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(1);
+
+/// What becomes of a time-out that openraft sets around such a call; it has no setting for them. The call's own deadline
+/// must pass first, since only that drops a dead connection.
+pub(crate) fn patience(asked: Duration) -> Duration {
+    if planted(Bug::HeartbeatHurried) { asked } else { asked.max(CALL_DEADLINE + Duration::from_millis(100)) }
+}
 
 pub(crate) fn raft_config(group: GroupId) -> Result<Arc<Config>> {
     let config = Config {

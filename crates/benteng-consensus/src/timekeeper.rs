@@ -18,8 +18,8 @@ use crate::{Error, Result, agreed, methods, read};
 
 /// The leader reads the members' clocks as often as it sends heartbeats.
 const TURN: Duration = Duration::from_millis(250);
-/// A clock report that took longer is too old.
-const REPORT_DEADLINE: Duration = Duration::from_millis(250);
+/// A clock report that took longer is too old (C4).
+const REPORT_DEADLINE: Duration = TURN.saturating_mul(2);
 /// How long the leader may take to answer a step.
 const STEP_DEADLINE: Duration = Duration::from_secs(2);
 /// A clock that stays wrong is said again after this.

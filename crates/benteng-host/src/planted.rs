@@ -119,6 +119,12 @@ bugs! {
     SlowIsDown = "I1",
     /// A new connection is dropped by the call that has spent its time on dialling it.
     DialledInVain = "S1",
+    /// An answer to a heartbeat counts only until the next one is due.
+    HeartbeatHurried = "S1",
+    /// A connection is dropped for a call that had less time than a full queue takes.
+    HasteDropsLink = "S1",
+    /// A chunk is given up while its holder says that it is arriving.
+    ArrivingIsLate = "I7",
     /// A chunk is given up for the time that it has waited behind others.
     QueuedIsLate = "I7",
     /// A connection counts as silent while a long frame is on its way.

@@ -156,10 +156,14 @@ impl Copies {
         done
     }
 
-    /// When any of `nodes` last kept or sent bytes of a chunk.
-    pub(crate) fn last_served(&self, nodes: &[NodeId]) -> Option<Mono> {
-        let served = self.served.lock().unwrap_or_else(PoisonError::into_inner);
-        nodes.iter().filter_map(|node| served.get(node)).max().copied()
+    /// When `node` last kept or sent bytes of a chunk.
+    fn last_served(&self, node: NodeId) -> Option<Mono> {
+        self.served.lock().unwrap_or_else(PoisonError::into_inner).get(&node).copied()
+    }
+
+    /// As [`Copies::last_served`], or when a chunk was last arriving there.
+    pub(crate) fn last_progress(&self, node: NodeId) -> Option<Mono> {
+        self.last_served(node).max(self.rpc.last_arriving(node).filter(|_| !planted(Bug::ArrivingIsLate)))
     }
 
     fn note_served(&self, node: NodeId) {
@@ -357,7 +361,7 @@ impl Copies {
     ) -> Result<Vec<Bytes>, CopyError> {
         let stands_still = async {
             sleep(&*self.clock, patience).await;
-            while let Some(last) = self.last_served(&[node])
+            while let Some(last) = self.last_served(node)
                 && self.clock.now().since(last) < patience
                 && !planted(Bug::QueuedReadIsLate)
             {

@@ -100,11 +100,11 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
     }
 }
 
-/// A later deadline, while one of `asked` gets on with the chunks ahead. Else, once the queue is longer than the deadline,
-/// every chunk is given up just as it is sent (decision 0055).
+/// A later deadline, while one of `asked` gets on with this chunk or those ahead. Else, once the queue is longer than
+/// the deadline, every chunk is given up just as it is sent (decision 0055).
 fn extension(core: &Core, asked: &[NodeId], began: Mono) -> Option<Mono> {
-    let later =
-        (core.copies.last_served(asked)? + core.limits.copy_deadline).min(began + core.limits.queued_max);
+    let last = asked.iter().filter_map(|node| core.copies.last_progress(*node)).max()?;
+    let later = (last + core.limits.copy_deadline).min(began + core.limits.queued_max);
     (later > core.host.clock.now() && !planted(Bug::QueuedIsLate)).then_some(later)
 }
 

@@ -25,6 +25,9 @@ pub struct Limits {
     /// A link with calls or streams open that hears nothing for so long is dropped; it sends
     /// pings after a third of it.
     pub silence: Duration,
+    /// A call that had less time than this costs no connection: a full queue or a lost packet may take as long, and a
+    /// dial would meet the same several times over.
+    pub grace: Duration,
     /// A link with nothing open is closed by the dialling end after half of this time, by the other after all.
     pub idle: Duration,
     /// Connections accepted at once; more are closed at the door.
@@ -42,6 +45,7 @@ impl Default for Limits {
             backoff_min: Duration::from_millis(20),
             backoff_max: Duration::from_secs(1),
             silence: Duration::from_secs(3),
+            grace: Duration::from_secs(1),
             idle: Duration::from_secs(300),
             connections: 1024,
         }

@@ -1,6 +1,7 @@
 //! One connection of one lane: a queue drained by one writer, one reader, the calls that wait
 //! for replies, the open streams. Both ends are alike, but only the dialling end asks.
 
+mod health;
 mod pump;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,6 +14,7 @@ use benteng_host::{Clock, Elapsed, Mono, probe, timeout};
 use benteng_meta::ids::NodeId;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
+pub(crate) use health::Health;
 pub(crate) use pump::{Reader, write_loop};
 
 use crate::counters::Counters;
@@ -29,26 +31,6 @@ pub(crate) enum End {
     Dialling,
     /// We accepted: we answer.
     Accepting,
-}
-
-/// What a peer's reachability is reckoned from: written by its links, read by `up`.
-#[derive(Default)]
-pub(crate) struct Health {
-    down: AtomicBool,
-}
-
-impl Health {
-    pub(crate) fn set_up(&self) {
-        self.down.store(false, Ordering::Relaxed);
-    }
-
-    pub(crate) fn set_down(&self) {
-        self.down.store(true, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_up(&self) -> bool {
-        !self.down.load(Ordering::Relaxed)
-    }
 }
 
 /// What a link needs of its surroundings.
@@ -146,6 +128,8 @@ impl Drop for Pending {
 
 /// Answers that may be queued beyond those to a full set of calls.
 const ANSWERS_SPARE: usize = 1024;
+/// The id of a pong that says that a long frame is arriving. No call has it, so it proves none.
+const ARRIVING: u64 = 0;
 
 fn micros(at: Mono) -> u64 {
     u64::try_from(at.0.as_micros()).unwrap_or(u64::MAX)
@@ -358,6 +342,9 @@ impl Link {
     /// After the deadline of the call `id`, which `began` then: drops the connection, unless the peer has been heard since.
     /// Then it moves, and the time went to the service, to dialling, or to the calls ahead.
     pub(crate) fn suspect(&self, id: u64, began: Mono) {
+        if self.clock.now().since(began) < self.limits.grace && !planted(Bug::HasteDropsLink) {
+            return;
+        }
         let in_vain = planted(Bug::DialledInVain) && self.proven.load(Ordering::Relaxed) <= id;
         if in_vain || self.heard.load(Ordering::Relaxed) <= micros(began) {
             self.close_suspect("a call passed its deadline and nothing was heard since it began");
@@ -388,6 +375,9 @@ impl Link {
                 Ok(None)
             }
             Message::Pong => {
+                if id == ARRIVING && self.lane == Lane::Chunks {
+                    self.health.set_arriving(self.clock.now());
+                }
                 self.proven.fetch_max(id, Ordering::Relaxed);
                 Ok(None)
             }
@@ -445,9 +435,9 @@ impl Link {
             }
             End::Accepting => {
                 drop(state);
-                // Its ping waits behind that frame. No call has the id 0, so this proves none.
+                // Its ping waits behind that frame.
                 if amid_frame && quiet < self.tick_every() && !planted(Bug::LongFrameIsSilence) {
-                    let _ = self.send(0, Message::Pong);
+                    let _ = self.send(ARRIVING, Message::Pong);
                 }
                 // A dialling end with streams open pings: its silence means that it is gone.
                 let patience = if streams { self.limits.silence * 3 } else { self.limits.idle };

@@ -219,6 +219,11 @@ impl Rpc {
         self.core.peers.get(node).is_some_and(|peer| peer.health.is_up())
     }
 
+    /// When `node` last said that a request of the chunk lane is arriving. It says so thrice within [`Limits::silence`].
+    pub fn last_arriving(&self, node: NodeId) -> Option<Mono> {
+        self.core.peers.get(node)?.health.last_arriving()
+    }
+
     fn peer(&self, node: NodeId, lane: Lane) -> Result<Arc<Peer>> {
         let unknown = || Error::Unreachable { node, lane, why: "its address is not known".to_owned() };
         self.core.peers.get(node).ok_or_else(unknown)
@@ -227,8 +232,9 @@ impl Rpc {
     /// Asks `to` and waits for the reply, at most `deadline`, dialling included.
     ///
     /// Errors: `Unreachable` and `TooLarge`, nothing was sent; `Refused`; `DeadlinePassed` and
-    /// `Closed`, the outcome is unknown ([`Error::is_unknown`]). After a deadline the lane's
-    /// connection is dropped, unless the peer was heard on it meanwhile; a ping asks for that after a quarter of the time.
+    /// `Closed`, the outcome is unknown ([`Error::is_unknown`]). After a deadline of at least
+    /// [`Limits::grace`] the lane's connection is dropped, unless the peer was heard on it meanwhile;
+    /// a ping asks for that after a quarter of the time.
     /// Cancellation: the peer may have acted or may yet act.
     pub async fn call(&self, to: NodeId, lane: Lane, request: Request, deadline: Duration) -> Result<Reply> {
         let counters = self.core.counters.lane(lane);

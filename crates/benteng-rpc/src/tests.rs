@@ -139,7 +139,7 @@ fn ask(method: u16, parts: &[&'static [u8]]) -> Request {
 }
 
 fn limits() -> Limits {
-    Limits { silence: Duration::from_secs(10), ..Limits::default() }
+    Limits { silence: Duration::from_secs(10), grace: Duration::ZERO, ..Limits::default() }
 }
 
 /// The machine with another network.

@@ -30,6 +30,18 @@ async fn a_deadline_on_a_stalled_link_drops_it_and_the_next_call_succeeds() {
 }
 
 #[tokio::test]
+async fn a_call_in_haste_does_not_cost_the_connection() {
+    let pair = Pair::new(Limits { grace: SOON, ..limits() }).await;
+    pair.echo().await.unwrap();
+    pair.net.stall();
+    for _ in 0..2 {
+        let result = pair.me.call(PEER, Lane::Unary, ask(method::ECHO, &[]), SHORT).await;
+        assert!(matches!(result, Err(Error::DeadlinePassed { .. })) && pair.me.up(PEER), "{result:?}");
+    }
+    assert_eq!(pair.net.connects(), 1);
+}
+
+#[tokio::test]
 async fn a_slow_service_does_not_cost_the_connection_if_later_calls_are_answered() {
     let pair = Pair::new(limits()).await;
     let slow = pair.me.call(PEER, Lane::Unary, ask(method::NEVER, &[]), SHORT);

@@ -107,7 +107,7 @@ fn a_snapshot_outlasts_the_log(stage: &mut Stage) -> Played {
     }
 }
 
-/// The receiver misses a heartbeat now and then, which costs it a connection; once it loses all of them.
+/// The receiver pauses now and then, which costs it a connection; once it loses all of them.
 fn a_snapshot_outlasts_its_connections(stage: &mut Stage) -> Played {
     let (_, one) = left_behind(stage, 360)?;
     let (pages, switched) = (stage.count("snapshot_page_installed"), stage.count("snapshot_switched"));
@@ -126,7 +126,7 @@ fn a_snapshot_outlasts_its_connections(stage: &mut Stage) -> Played {
         }
         stage.ms(1500)?;
         gate.pause();
-        stage.ms(700)?;
+        stage.ms(1500)?;
         gate.resume();
     }
     ends_well(stage, one)

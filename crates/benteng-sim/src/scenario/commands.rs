@@ -53,6 +53,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("c5_a_key_that_no_client_may_write", &[Bug::ApplyAsserts], a_key_that_no_client_may_write),
     Scenario::new("c5_a_command_that_fits_no_frame", &[Bug::EntryFitsNoFrame], a_command_that_fits_no_frame),
     Scenario::new("i2_a_late_deletion_spares_a_namesake", &[Bug::NamesakeDeleted], a_late_deletion),
+    Scenario::new("i1_a_slow_leader_is_not_down", &[Bug::SlowIsDown], a_slow_leader_is_not_down),
 ];
 
 /// The wire's form of forwarded commands: `docs/formats-consensus.md`.
@@ -82,13 +83,17 @@ enum OneAnswer {
 
 const PROPOSE: u16 = 8;
 
+fn proposal(envelope: &Envelope) -> Request {
+    let parts = vec![codec::encode(&Forwarded { envelopes: vec![codec::encode(envelope)] })];
+    Request { method: PROPOSE, group: GroupId::MAIN, epoch: 0, parts }
+}
+
 /// Sends an envelope to the leader as a follower forwards it, and returns what became of it.
 pub(super) fn forward(stage: &mut Stage, envelope: &Envelope) -> Result<Outcome, String> {
     for _ in 0..40 {
         let (leader, one, _) = stage.followers()?;
         let rpc = stage.node(one)?.rpc().clone();
-        let parts = vec![codec::encode(&Forwarded { envelopes: vec![codec::encode(envelope)] })];
-        let request = Request { method: PROPOSE, group: GroupId::MAIN, epoch: 0, parts };
+        let request = proposal(envelope);
         let answer = stage.run(async move {
             let reply = rpc.call(NodeId(leader), Lane::Unary, request, Duration::from_secs(5)).await;
             let reply = reply.map_err(|e| e.to_string())?;
@@ -121,6 +126,28 @@ pub(super) fn create_bucket(stage: &mut Stage, name: &str) -> Command {
         key: Bytes::from_static(b"not a key"),
         kek: KekVersion(1),
     }
+}
+
+/// A command's time ends while it waits for the leader's disk, and nothing else comes over its connection.
+fn a_slow_leader_is_not_down(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    for attempt in 0..3 {
+        stage.put(one, "dulu", attempt, 100)?;
+        let command = create_bucket(stage, "lambat");
+        let (request, rpc) = (proposal(&envelope(stage, command, 60)?), stage.node(one)?.rpc().clone());
+        stage.machine(leader)?.disk.stall(Duration::from_millis(1100));
+        let before = stage.count("rpc_link_dropped");
+        let call =
+            async move { rpc.call(NodeId(leader), Lane::Unary, request, Duration::from_secs(1)).await };
+        let (failed, dropped) = (stage.run(call)?.err(), stage.count("rpc_link_dropped") - before);
+        if !matches!(failed, Some(benteng_rpc::Error::DeadlinePassed { .. })) || dropped > 0 {
+            broken!(
+                "I1: a call that waited for a disk ended with {failed:?}, and cost {dropped} connections"
+            );
+        }
+        stage.ms(2000)?;
+    }
+    Ok(())
 }
 
 fn a_command_comes_twice(stage: &mut Stage) -> Played {

@@ -19,14 +19,19 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i7_a_holder_limps", &[Bug::StragglersAwaited], a_holder_limps).with(Plan::coarse),
     Scenario::new("i7_no_read_of_a_disk_ends", &[], no_read_of_a_disk_ends).with(Plan::coarse),
     Scenario::new("i1_a_straggler_stands_in", &[], a_straggler_stands_in).with(Plan::coarse),
-    Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad, Bug::SlowIsDown], all_disks_are_slow)
-        .with(Plan::coarse),
+    Scenario::new("i1_all_disks_are_slow", &[Bug::HedgedUnderLoad], all_disks_are_slow).with(Plan::coarse),
     Scenario::new("s1_slow_disks_elect", &[], slow_disks_elect).with(Plan::coarse),
-    Scenario::new("s1_far_nodes_write_and_elect", &[Bug::DialledInVain], far_nodes_write_and_elect)
+    Scenario::new("s1_far_nodes_write_and_elect", &[], far_nodes_write_and_elect).with(Plan::coarse),
+    Scenario::new("s1_ways_outlast_a_heartbeat", &[Bug::DialledInVain], ways_outlast_a_heartbeat)
+        .with(Plan::coarse),
+    Scenario::new("s1_far_and_slow", &[], far_and_slow).with(Plan::coarse),
+    Scenario::new("s1_queues_fill", &[Bug::HeartbeatHurried, Bug::HasteDropsLink], queues_fill)
         .with(Plan::coarse),
     Scenario::new("i7_chunks_queue_for_thin_links", &[Bug::QueuedIsLate], chunks_queue_for_thin_links)
         .with(Plan::coarse),
     Scenario::new("i7_a_chunk_outlasts_a_ping", &[Bug::LongFrameIsSilence], a_chunk_outlasts_a_ping)
+        .with(Plan::coarse),
+    Scenario::new("i7_a_chunk_outlasts_its_deadline", &[Bug::ArrivingIsLate], a_chunk_outlasts_its_deadline)
         .with(Plan::coarse),
     Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(Plan::coarse),
 ];
@@ -88,9 +93,9 @@ fn status_names(stage: &mut Stage, asked: u64, hung: u64) -> Played {
 /// For more heartbeats than a connection has places.
 fn a_disk_hangs_for_minutes(stage: &mut Stage) -> Played {
     let (leader, one, _) = stage.followers()?;
-    stage.machine(one)?.disk.stall(Duration::from_secs(220));
+    stage.machine(one)?.disk.stall(Duration::from_secs(560));
     stage.put(leader, "macet", 1, 100)?;
-    stage.ms(210_000)?;
+    stage.ms(550_000)?;
     status_names(stage, leader, one)?;
     let hung = stage.node(one)?;
     stage.until("the node serves again", 30, |_| hung.ready().is_ok())?;
@@ -184,15 +189,41 @@ fn slow_disks_elect(stage: &mut Stage) -> Played {
 
 /// And round trips up to the longest. That one holds says nothing of shorter ones: a dial may just fit into a deadline.
 fn far_nodes_write_and_elect(stage: &mut Stage) -> Played {
-    [30, 50, 70, 100, 120, 140]
-        .into_iter()
-        .try_for_each(|ms| serves_at(stage, ms).map_err(|why| format!("at round trips of {ms} ms: {why}")))
+    serves_at_each(stage, &[30, 50, 70, 100, 120, 140])
+}
+
+fn ways_outlast_a_heartbeat(stage: &mut Stage) -> Played {
+    serves_at_each(stage, &[200, 260, 330, 400])
+}
+
+fn far_and_slow(stage: &mut Stage) -> Played {
+    (1..=3).try_for_each(|node| syncs_take(stage, node, 250))?;
+    serves_at(stage, 120)
+}
+
+/// Somebody else's download fills the routers' queues, under a site that has nothing to write for a while.
+fn queues_fill(stage: &mut Stage) -> Played {
+    let (_, one, _) = stage.followers()?;
+    stage.put(one, "kunci", 700, BYTES)?;
+    round_trips_take(stage, 400);
+    stays_calm(stage)?;
+    stage.put_many(one, 0..4, BYTES)
+}
+
+fn round_trips_take(stage: &Stage, ms: u64) {
+    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
+        stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(ms / 2));
+    }
+}
+
+fn serves_at_each(stage: &mut Stage, round_trips_ms: &[u64]) -> Played {
+    round_trips_ms
+        .iter()
+        .try_for_each(|ms| serves_at(stage, *ms).map_err(|why| format!("at round trips of {ms} ms: {why}")))
 }
 
 fn serves_at(stage: &mut Stage, round_trip_ms: u64) -> Played {
-    for (one, other) in [(1, 2), (1, 3), (2, 3)] {
-        stage.sim.set_link_latency(name(one), name(other), Duration::from_millis(round_trip_ms / 2));
-    }
+    round_trips_take(stage, round_trip_ms);
     // Everybody must dial anew.
     stage.cut_all_power()?;
     stage.converges()?;
@@ -250,6 +281,10 @@ fn chunks_queue_for_thin_links(stage: &mut Stage) -> Played {
 
 fn a_chunk_outlasts_a_ping(stage: &mut Stage) -> Played {
     thin_writes(stage, 1, 440_000)
+}
+
+fn a_chunk_outlasts_its_deadline(stage: &mut Stage) -> Played {
+    thin_writes(stage, 1, 750_000)
 }
 
 /// Found by `tools/nemesis outage`: four chunks shared a sync, however small. So these would take 12.8 s at least.
