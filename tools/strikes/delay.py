@@ -4,6 +4,8 @@ import contextlib, fcntl, heapq, itertools, multiprocessing, os, select, struct,
 
 # linux/if_tun.h
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x1, 0x1000
+# Debian's. It fills whatever queue there is.
+CONGESTION = "cubic"
 
 
 class Delay:
@@ -14,6 +16,8 @@ class Delay:
         fork = multiprocessing.get_context("fork")
         # Seconds of one way, by node. Of two the longer counts.
         self.ways = fork.RawArray("d", 256)
+        # Of the router behind each node: seconds for a byte, and seconds that its queue holds.
+        self.router = fork.RawArray("d", 2)
         self.carried = fork.RawValue("Q")
         self.devices = {node: self.lay(node) for node in network.names}
         self.process = fork.Process(target=self.carry, daemon=True)
@@ -28,15 +32,20 @@ class Delay:
         network.inside(name, "ip", "addr", "add", network.address(node), "dev", "far")
         network.inside(name, "ip", "link", "set", "far", "txqueuelen", "10000", "up")
         for other in set(network.names) - {node}:
-            network.inside(name, "ip", "route", "add", network.address(other), "dev", "far")
+            network.inside(name, "ip", "route", "add", network.address(other), "dev", "far", "congctl", CONGESTION)
         return device
 
     def set(self, nodes, round_trip_ms, mbit):
         """These nodes are so far from all others. Each node sends at most `mbit` Mbit/s, through a queue of 20 ms."""
+        self.router[:] = 0, 0
         for node, name in self.network.names.items():
             self.ways[node] = round_trip_ms / 2000 if node in nodes else 0
             self.network.inside(name, "tc", "qdisc", "replace", "dev", "far", "root", "tbf", "rate", f"{mbit}mbit",
                                 "burst", "32k", "latency", "20ms")
+
+    def narrow(self, mbit, queue_ms):
+        """Until the next `set` a router behind each node passes on so much. Linux keeps its own queue short; this one it cannot see."""
+        self.router[:] = 8e-6 / mbit, queue_ms / 1000
 
     def sent_mib(self):
         """By all nodes to each other so far, with the headers of packets."""
@@ -45,7 +54,7 @@ class Delay:
     def carry(self):
         # A network does not wait for a processor.
         os.nice(-15)
-        under_way, numbers = [], itertools.count()
+        under_way, numbers, free = [], itertools.count(), [0.0] * 256
         while True:
             wait = max(0, under_way[0][0] - time.monotonic()) if under_way else None
             for device in select.select(self.devices.values(), [], [], wait)[0]:
@@ -55,7 +64,11 @@ class Delay:
                         if packet[0] >> 4 == 4:
                             # A node's number is the last byte of its address (RFC 791).
                             sender, receiver = packet[15], packet[19]
-                            due = time.monotonic() + max(self.ways[sender], self.ways[receiver])
+                            now, (a_byte, queue) = time.monotonic(), self.router
+                            if free[sender] > now + queue:
+                                continue
+                            free[sender] = max(free[sender], now) + len(packet) * a_byte
+                            due = free[sender] + max(self.ways[sender], self.ways[receiver])
                             heapq.heappush(under_way, (due, next(numbers), receiver, packet))
             while under_way and under_way[0][0] <= time.monotonic():
                 _, _, receiver, packet = heapq.heappop(under_way)

@@ -9,7 +9,7 @@ from .limps import HEAL_MAX, puts
 from .load import Load
 
 # How many nodes are far, the leader first; the round trip in ms; Mbit/s.
-WAYS = ((3, 0, 100), (3, 50, 100), (1, 100, 100), (3, 120, 100))
+WAYS = ((3, 0, 100), (3, 50, 100), (1, 100, 100), (3, 120, 100), (3, 300, 100))
 RESUME_MAX = 30.0
 
 
