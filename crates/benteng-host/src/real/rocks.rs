@@ -85,8 +85,9 @@ impl RocksKv {
         let no_thread = |e| Error::new("open store", &object, e);
         let held = Held::new(path);
         let freeing = held.clone().follow(db.clone()).map_err(no_thread)?;
-        let pacing = pace.follow(db.clone(), options.tables_merged().into()).map_err(no_thread)?;
         let detours = Arc::<Detours>::default();
+        let pacing =
+            pace.follow(db.clone(), options.tables_merged().into(), detours.clone()).map_err(no_thread)?;
         let merger =
             (!was_damaged).then(|| detours.clone().follow(db.clone())).transpose().map_err(no_thread)?;
         let reclaim = || reclaim::follow(db.clone(), detours.clone(), options.write_buffer_bytes as u64);

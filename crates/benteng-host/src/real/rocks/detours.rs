@@ -48,6 +48,8 @@ pub(super) struct Detours {
     ranges: Mutex<Vec<Range>>,
     /// Tables that were flushed and not merged, at the last look.
     flushed: AtomicU64,
+    /// Scans so far that a merge would have made faster.
+    slowed: AtomicU64,
     /// Whether a read has met damage.
     damaged: AtomicBool,
 }
@@ -83,6 +85,7 @@ impl Detours {
         if worth == 0 {
             return;
         }
+        self.slowed.fetch_add(1, Ordering::Relaxed);
         let of_seeks = worth - detour.worth(0);
         let mut range = Range { first: first.to_vec(), last: last.to_vec(), worth, of_seeks, fresh: true };
         let mut ranges = self.ranges();
@@ -92,6 +95,11 @@ impl Detours {
             ranges.remove(0);
         }
         ranges.push(range);
+    }
+
+    /// How many scans so far a merge would have made faster.
+    pub(super) fn slowed(&self) -> u64 {
+        self.slowed.load(Ordering::Relaxed)
     }
 
     /// Passes on the error of a read. After damage no merge is asked for: a merge that meets it fails all writes,

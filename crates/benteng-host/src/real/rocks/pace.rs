@@ -3,13 +3,14 @@
 //! A merge in one burst is what requests wait for. But writers stop while a flush is late, and RocksDB's rate limiter
 //! holds both back alike: after one idle second it is at its slowest, and gains a twentieth a second. So the pauses are
 //! made in a compaction filter, which only merges pass through, and shrink at once when flushed tables pile up. Not by a
-//! low priority: on a busy machine such a thread hardly runs.
+//! low priority: on a busy machine such a thread hardly runs. The pauses are for the sake of writers: there are none while
+//! more scans wait for the merge than rows are written (decision 0058).
 //! Source: <https://github.com/facebook/rocksdb/wiki/Write-Stalls>, <https://github.com/facebook/rocksdb/wiki/Compaction-Filter>.
 
 use std::ffi::CStr;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,6 +19,7 @@ use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilt
 use rocksdb::{DB, properties};
 
 use super::chore::Chore;
+use super::detours::Detours;
 
 /// Bytes that a merge keeps between two pauses: behind larger shares syncs of the journal wait.
 const SHARE: usize = 192 << 10;
@@ -35,23 +37,50 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 pub(super) struct MergePace {
     /// Flushed tables beyond those at which a merge begins.
     backlog: Arc<AtomicU64>,
+    /// Whether scans lose more by a pause than writes gain.
+    awaited: Arc<AtomicBool>,
+}
+
+/// Who has used a store so far.
+#[derive(Clone, Copy)]
+struct Usage {
+    rows_written: u64,
+    scans_slowed: u64,
+}
+
+impl Usage {
+    fn of(db: &DB, detours: &Detours) -> Usage {
+        Usage { rows_written: db.latest_sequence_number(), scans_slowed: detours.slowed() }
+    }
+
+    fn favours_scans_since(self, before: Usage) -> bool {
+        self.scans_slowed.saturating_sub(before.scans_slowed)
+            > self.rows_written.saturating_sub(before.rows_written)
+    }
 }
 
 impl MergePace {
-    /// Follows the backlog of `db`, which merges `merged` flushed tables at once. Errors: the machine gives no thread.
-    pub(super) fn follow(self, db: Arc<DB>, merged: u64) -> io::Result<Chore> {
+    /// Follows the backlog of `db`, which merges `merged` flushed tables at once, and its scans.
+    ///
+    /// Errors: the machine gives no thread.
+    pub(super) fn follow(self, db: Arc<DB>, merged: u64, detours: Arc<Detours>) -> io::Result<Chore> {
         let flushed = properties::num_files_at_level(0);
+        let mut before = Usage::of(&db, &detours);
         // A thread of its own: a merge that held the store could be the last to let go of it, and would wait for itself.
         Chore::start("benteng-kv-pace", move || {
             // When unsure, writers matter more than calm.
             let tables = db.property_int_value(&flushed).ok().flatten().unwrap_or(u64::MAX);
             self.backlog.store(tables.saturating_sub(merged), Ordering::Relaxed);
+            let now = Usage::of(&db, &detours);
+            self.awaited.store(now.favours_scans_since(before), Ordering::Relaxed);
+            before = now;
             LOOK_EVERY
         })
     }
 
     fn share_lasts(&self) -> Duration {
         match self.backlog.load(Ordering::Relaxed) {
+            _ if self.awaited.load(Ordering::Relaxed) => Duration::ZERO,
             UNPACED.. => Duration::ZERO,
             backlog => SHARE_LASTS / (1 << (backlog / DOUBLED_EVERY)),
         }
@@ -104,11 +133,13 @@ impl CompactionFilter for Merge {
 
 #[cfg(test)]
 mod tests {
+    use super::super::detours::Detour;
     use super::super::settings::{RocksOptions, TABLES_MERGED, TABLES_SLOWING, database_options};
     use super::*;
 
     fn merge(backlog: u64) -> Merge {
-        Merge { pace: MergePace { backlog: Arc::new(backlog.into()) }, kept: 0, since: Instant::now() }
+        let pace = MergePace { backlog: Arc::new(backlog.into()), ..MergePace::default() };
+        Merge { pace, kept: 0, since: Instant::now() }
     }
 
     #[test]
@@ -130,13 +161,33 @@ mod tests {
     }
 
     #[test]
+    fn pauses_end_for_slow_scans_and_return_with_writes_or_rest() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let db = Arc::new(DB::open_default(dir.path()).expect("opens"));
+        let (pace, detours) = (MergePace::default(), Arc::<Detours>::default());
+        let _following = pace.clone().follow(db.clone(), 8, detours.clone()).expect("has a thread");
+        let none = Duration::ZERO;
+        for (tombstones, rows, lasts) in
+            [(999, 0, none), (999, 5, SHARE_LASTS), (999, 0, none), (0, 0, SHARE_LASTS)]
+        {
+            let is_seen = |_| {
+                (0..rows).for_each(|n| db.put([n], []).expect("writes"));
+                detours.note(b"a", b"b", Detour { tombstones, ..Detour::default() });
+                thread::sleep(LOOK_EVERY / 4);
+                pace.share_lasts() == lasts
+            };
+            assert!((0..1200).any(is_seen), "never {lasts:?} with {tombstones} tombstones and {rows} rows");
+        }
+    }
+
+    #[test]
     fn the_pace_follows_the_tables_of_a_store_and_its_merges_keep_every_row() {
         let dir = tempfile::tempdir().expect("tests have a temporary directory");
         let pace = MergePace::default();
         let mut options = database_options(&RocksOptions::default(), pace.clone()).expect("has threads");
         options.set_disable_auto_compactions(true);
         let db = Arc::new(DB::open(&options, dir.path()).expect("opens"));
-        let _following = pace.clone().follow(db.clone(), 8).expect("has a thread");
+        let _following = pace.clone().follow(db.clone(), 8, Arc::default()).expect("has a thread");
         let becomes = |backlog| {
             let is_seen = |_| {
                 thread::sleep(LOOK_EVERY / 4);
