@@ -131,6 +131,8 @@ bugs! {
     LongFrameIsSilence = "I7",
     /// A gateway proposes more small objects than the log takes in time.
     LogFlooded = "I7",
+    /// The same with headers, of empty objects and of uploads that begin.
+    HeadersWeighNothing = "I7",
     /// A write waits for those ahead to find no quorum, and then looks for one itself.
     OutageAwaitedTwice = "I7",
     /// Every slow read asks further holders, though all are slow.

@@ -21,11 +21,15 @@ pub trait Versioned: Serialize + DeserializeOwned {
     }
 }
 
+/// Bytes that `value` takes as a part of a row or command; 0 if it refuses to be encoded.
+pub fn encoded_len(value: &impl Serialize) -> usize {
+    postcard::serialize_with_flavor(value, Size::default()).unwrap_or(0)
+}
+
 /// Encodes `value` in the current version.
 pub fn encode<T: Versioned>(value: &T) -> Bytes {
     // Measured first: a vector that grows is copied again and again. It is room alone, and may be wrong.
-    let room = postcard::serialize_with_flavor(value, Size::default()).unwrap_or(0);
-    let mut out = Vec::with_capacity(1 + room);
+    let mut out = Vec::with_capacity(1 + encoded_len(value));
     out.push(T::VERSION);
     // postcard fails only where a type refuses to serialize or a buffer is full: ours do neither.
     postcard::to_extend(value, out)

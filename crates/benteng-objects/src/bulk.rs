@@ -1,11 +1,12 @@
-//! Commands that carry clients' bytes, small bodies and keys to delete, wait here before they are proposed. A proposal has
-//! three seconds: behind a longer queue each would be replicated only to come too late (I7, decision 0056).
+//! Commands that carry clients' bytes, small bodies, headers and keys to delete, wait here before they are proposed. A proposal
+//! has three seconds: behind a longer queue each would be replicated only to come too late (I7, decision 0056).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_meta::{Answer, Command};
+use benteng_meta::{Answer, Command, codec};
+use serde::Serialize;
 
 use crate::budget::{Budget, Permit};
 use crate::core::Core;
@@ -36,6 +37,11 @@ impl Bulk {
 pub(crate) struct Turn<'a> {
     core: &'a Core,
     _room: Permit,
+}
+
+/// What a command carries of a request beside its body: key, headers, conditions.
+pub(crate) fn head_bytes(head: &impl Serialize) -> usize {
+    if planted(Bug::HeadersWeighNothing) { 0 } else { codec::encoded_len(head) }
 }
 
 /// Waits for room for a command with so many of a client's `bytes`.

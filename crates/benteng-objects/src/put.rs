@@ -66,12 +66,10 @@ enum Ready<'a> {
 }
 
 impl<'a> Ready<'a> {
-    async fn wait(core: &'a Core, key: &str, described: &Described, bytes: StoredBytes) -> Result<Ready<'a>> {
+    async fn wait(core: &'a Core, head_bytes: usize, bytes: StoredBytes) -> Result<Ready<'a>> {
         match bytes {
             StoredBytes::Inline(sealed) => {
-                let pairs = described.user.iter().chain(&described.tags);
-                let texts: usize = pairs.map(|(name, value)| name.len() + value.len()).sum();
-                let turn = bulk::turn(core, key.len() + texts + sealed.len()).await?;
+                let turn = bulk::turn(core, head_bytes + sealed.len()).await?;
                 Ok(Ready::Inline(sealed, turn))
             }
             StoredBytes::Chunks(stored) => Ok(Ready::Chunks(stored)),
@@ -98,7 +96,7 @@ async fn store(
     let (dek, wrapped) = Keys::new_dek(&bucket_key, blob, random);
     let place = Place { dek: &dek, part: PartNumber(1), inline: Some(core.limits.inline) };
     let Stored { size, md5, checksum, bytes } = store_body(core, &place, incoming).await?;
-    let ready = Ready::wait(core, key, &described, bytes).await?;
+    let ready = Ready::wait(core, bulk::head_bytes(&(key, &described, &condition)), bytes).await?;
 
     let etag = ETag { md5, parts: None };
     // Only now: a client can hold its body back until the table is there.

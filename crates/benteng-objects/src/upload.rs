@@ -21,7 +21,7 @@ use crate::put::{open_source, source_failed};
 use crate::write::{Incoming, Place, Stored, StoredBytes, store_body};
 use crate::{
     BodyIn, Bucket, CopySource, Error, ListedPart, Page, PartLine, PutDone, PutOptions, Result, SentChecksum,
-    UploadLine, UploadOptions, bucket,
+    UploadLine, UploadOptions, bucket, bulk,
 };
 
 /// Parts of a completion that are checked on the node's own threads: each is a row to read and a CRC to combine.
@@ -67,9 +67,11 @@ pub(crate) async fn create(
     let upload = BlobId::from_random(random_array(random));
     let (_, dek) = Keys::new_dek(&bucket_key, upload, random);
     let UploadOptions { described, checksum } = options;
+    // Only its beginning waits: to refuse a part or the completion would waste what has been stored.
+    let turn = bulk::turn(core, bulk::head_bytes(&(key, &described))).await?;
     let row = UploadRow { owner: owner.to_owned(), created: SiteTime(0), dek, described, checksum };
     let (key, row) = (key.to_owned(), Box::new(row));
-    core.group.propose(Command::CreateUpload { bucket: of.id, key, upload, row, kek }, None).await?;
+    turn.propose(Command::CreateUpload { bucket: of.id, key, upload, row, kek }).await?;
     Ok(upload)
 }
 

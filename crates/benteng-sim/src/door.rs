@@ -8,7 +8,7 @@ use std::time::Duration;
 use benteng_consensus::Group;
 use benteng_host::{Host, Stream, sleep};
 use benteng_meta::ids::PartNumber;
-use benteng_meta::{Condition, DeleteKey, ETag, Match, Rejection};
+use benteng_meta::{Condition, DeleteKey, Described, ETag, Match, Rejection, SystemHeaders};
 use benteng_objects::{
     BodyIn, Bucket, Error, GetOptions, ListOptions, ListedPart, Objects, PutOptions, UploadOptions,
 };
@@ -73,6 +73,13 @@ pub(crate) enum Ask {
     },
     /// Does something with the table.
     Table(Deed),
+    /// Writes the longest headers that S3 takes, and no body.
+    Describe {
+        /// Key.
+        key: String,
+        /// Those of an upload that begins, not of an object.
+        upload: bool,
+    },
 }
 
 /// What the node answers.
@@ -249,8 +256,24 @@ async fn answer(host: &Host, objects: &Objects, ask: Ask) -> Say {
                 Err(e) => said(&e),
             }
         }
+        Ask::Describe { key, upload } => {
+            Box::pin(describe(objects, &bucket, &key, upload)).await.map_or_else(|e| said(&e), |()| Say::Done)
+        }
         Ask::Table(_) => Say::Wrong("the table has a door of its own".to_owned()),
     }
+}
+
+async fn describe(objects: &Objects, bucket: &Bucket, key: &str, upload: bool) -> Result<(), Error> {
+    // A text that packs badly, as a sealed body does.
+    let text = history::body(1, 8000).iter().map(|byte| char::from(b'!' + byte % 94)).collect();
+    let system = SystemHeaders { content_disposition: Some(text), ..SystemHeaders::default() };
+    let described = Described { system, ..Described::default() };
+    if upload {
+        let options = UploadOptions { described, checksum: None };
+        return objects.create_upload(bucket, key, "simulasi", options).await.map(drop);
+    }
+    let options = PutOptions { described, length: Some(0), ..PutOptions::default() };
+    objects.put(bucket, key, options, sliced(&Bytes::new())).await.map(drop)
 }
 
 /// With a pause before each slice, as from a slow client.

@@ -12,7 +12,9 @@ use crate::site::name;
 use crate::stage::{Played, Stage, broken};
 
 pub(super) const ALL: &[Scenario] = &[
-    Scenario::new("i7_a_crowd_writes_to_the_log", &[Bug::LogFlooded], writes_to_the_log).with(Plan::coarse),
+    Scenario::new("i7_a_crowd_writes_to_the_log", &[Bug::LogFlooded], writes_bodies).with(Plan::coarse),
+    Scenario::new("i7_a_crowd_writes_headers", &[Bug::HeadersWeighNothing], writes_headers)
+        .with(Plan::coarse),
     Scenario::new("i7_a_crowd_finds_no_quorum", &[Bug::OutageAwaitedTwice], finds_no_quorum)
         .with(Plan::coarse),
     Scenario::new(
@@ -26,20 +28,36 @@ pub(super) const ALL: &[Scenario] = &[
 
 const READERS: u64 = 40;
 
-/// Each rides in its command.
-fn small_puts(stage: &mut Stage, node: u64, count: u64) -> Result<Vec<Option<Say>>, String> {
+/// It rides in its command.
+fn small_put(n: u64) -> Ask {
+    Ask::Put { key: format!("ramai-{n}"), value: n, len: 8000, create: false, tag: None, pause: 0 }
+}
+
+fn at_once(
+    stage: &mut Stage,
+    node: u64,
+    count: u64,
+    ask: fn(u64) -> Ask,
+) -> Result<Vec<Option<Say>>, String> {
     let host = stage.client()?;
-    let put =
-        |n| Ask::Put { key: format!("ramai-{n}"), value: n, len: 8000, create: false, tag: None, pause: 0 };
-    stage.run(async move { join_all((0..count).map(|n| door::question(&host, name(node), put(n)))).await })
+    stage.run(async move { join_all((0..count).map(|n| door::question(&host, name(node), ask(n)))).await })
+}
+
+fn writes_bodies(stage: &mut Stage) -> Played {
+    fills_the_log(stage, small_put)
+}
+
+/// Either half alone is more than a proposal's time.
+fn writes_headers(stage: &mut Stage) -> Played {
+    fills_the_log(stage, |n| Ask::Describe { key: format!("ramai-{n}"), upload: n % 2 == 0 })
 }
 
 /// Eight seconds' worth. The link is used, and whoever is refused knows that nothing was done.
-fn writes_to_the_log(stage: &mut Stage) -> Played {
+fn fills_the_log(stage: &mut Stage, ask: fn(u64) -> Ask) -> Played {
     let (leader, one, _) = stage.followers()?;
     stage.machine(leader)?.net.set_rate(400_000);
-    let said = small_puts(stage, one, 400)?;
-    let done = said.iter().filter(|said| matches!(said, Some(Say::Put(_)))).count();
+    let said = at_once(stage, one, 400, ask)?;
+    let done = said.iter().filter(|said| matches!(said, Some(Say::Put(_) | Say::Done))).count();
     let refused = said.iter().filter(|said| matches!(said, Some(Say::Failed(_)))).count();
     if done < 160 || done + refused < said.len() {
         broken!("I7: of {} writes {done} were done, and {refused} surely not", said.len());
@@ -55,7 +73,7 @@ fn finds_no_quorum(stage: &mut Stage) -> Played {
         stage.machine(node)?.disk.stall(Duration::from_secs(12));
     }
     let began = stage.sim.elapsed();
-    let said = small_puts(stage, leader, 100)?;
+    let said = at_once(stage, leader, 100, small_put)?;
     let took = stage.sim.elapsed() - began;
     if took > Duration::from_secs(5)
         || !said.iter().all(|said| matches!(said, Some(Say::Failed(_) | Say::Unknown(_))))

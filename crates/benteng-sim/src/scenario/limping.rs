@@ -187,7 +187,7 @@ fn slow_disks_elect(stage: &mut Stage) -> Played {
     outlives_its_leader(stage)
 }
 
-/// And round trips up to the longest. That one holds says nothing of shorter ones: a dial may just fit into a deadline.
+/// That one round trip holds says nothing of shorter ones: a dial may just fit into a deadline.
 fn far_nodes_write_and_elect(stage: &mut Stage) -> Played {
     serves_at_each(stage, &[30, 50, 70, 100, 120, 140])
 }
