@@ -105,8 +105,11 @@ def after_deletes(small, large, size):
     """What the first page costs, in words, and whether that is little enough in the end."""
     began, first, query = time.monotonic(), None, {"max-keys": "1000"}
     while True:
-        base, cost = (one.first_pages_ms() for one in (Listing(small, SIZES[0], query), Listing(large, size, query)))
-        first, waited, healed = first or cost, time.monotonic() - began, cost <= base * GROWTH_MAX
+        pruned = Listing(large, size, query)
+        base, cost = Listing(small, SIZES[0], query).first_pages_ms(), pruned.first_pages_ms()
+        # Not the median: the merge may have ended before half of these pages.
+        first = first or 1000 * pruned.times[0]
+        waited, healed = time.monotonic() - began, cost <= base * GROWTH_MAX
         if healed or waited > HEALED_WITHIN:
             return (f"behind {size - SIZES[0]} deleted objects a page took {first:.2f} ms, after {waited:.0f} s {cost:.2f}, "
                     f"on the small site {base:.2f}"), healed
