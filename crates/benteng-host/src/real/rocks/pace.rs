@@ -4,7 +4,8 @@
 //! holds both back alike: after one idle second it is at its slowest, and gains a twentieth a second. So the pauses are
 //! made in a compaction filter, which only merges pass through, and shrink at once when flushed tables pile up. Not by a
 //! low priority: on a busy machine such a thread hardly runs. The pauses are for the sake of writers: there are none while
-//! more scans wait for the merge than rows are written (decision 0058).
+//! more scans wait for the merge than rows are written (decision 0058). Rows count beside their bytes, since requests wait
+//! for a processor as they do for the device (decision 0059).
 //! Source: <https://github.com/facebook/rocksdb/wiki/Write-Stalls>, <https://github.com/facebook/rocksdb/wiki/Compaction-Filter>.
 
 use std::ffi::CStr;
@@ -23,6 +24,8 @@ use super::detours::Detours;
 
 /// Bytes that a merge keeps between two pauses: behind larger shares syncs of the journal wait.
 const SHARE: usize = 192 << 10;
+/// Bytes that take a merge as much processor time as a row does, however small it is.
+const ROW_WEIGHT: usize = 320;
 /// How long a share lasts while merges keep up: 19 MiB/s.
 const SHARE_LASTS: Duration = Duration::from_millis(10);
 /// With each so many tables of backlog a merge is twice as fast.
@@ -90,8 +93,10 @@ impl MergePace {
 impl CompactionFilterFactory for MergePace {
     type Filter = Merge;
 
-    fn create(&mut self, _: CompactionFilterContext) -> Merge {
-        Merge { pace: self.clone(), kept: 0, since: Instant::now() }
+    fn create(&mut self, context: CompactionFilterContext) -> Merge {
+        // A merge that was asked for gives room back, or makes scans fast: somebody waits for its end.
+        let row_weight = if context.is_manual_compaction { 0 } else { ROW_WEIGHT };
+        Merge { pace: self.clone(), row_weight, kept: 0, since: Instant::now() }
     }
 
     fn name(&self) -> &CStr {
@@ -102,15 +107,17 @@ impl CompactionFilterFactory for MergePace {
 /// One merge. It keeps every row.
 pub(super) struct Merge {
     pace: MergePace,
+    /// What a row counts for beside its own bytes.
+    row_weight: usize,
     /// Bytes since the last pause, and when that ended.
     kept: usize,
     since: Instant,
 }
 
 impl Merge {
-    /// Counts `bytes`. Once a share is full: how long all since the last pause is to last.
+    /// Counts a row of `bytes`. Once a share is full: how long all since the last pause is to last.
     fn count(&mut self, bytes: usize) -> Option<Duration> {
-        self.kept += bytes;
+        self.kept += bytes + self.row_weight;
         let shares = u32::try_from(self.kept / SHARE).unwrap_or(u32::MAX);
         self.kept %= SHARE;
         (shares > 0).then(|| self.pace.share_lasts() * shares)
@@ -137,14 +144,18 @@ mod tests {
     use super::super::settings::{RocksOptions, TABLES_MERGED, TABLES_SLOWING, database_options};
     use super::*;
 
-    fn merge(backlog: u64) -> Merge {
-        let pace = MergePace { backlog: Arc::new(backlog.into()), ..MergePace::default() };
-        Merge { pace, kept: 0, since: Instant::now() }
+    const BY_ITSELF: CompactionFilterContext =
+        CompactionFilterContext { is_full_compaction: false, is_manual_compaction: false };
+    const ASKED_FOR: CompactionFilterContext =
+        CompactionFilterContext { is_full_compaction: false, is_manual_compaction: true };
+
+    fn merge(context: CompactionFilterContext, backlog: u64) -> Merge {
+        MergePace { backlog: Arc::new(backlog.into()), ..MergePace::default() }.create(context)
     }
 
     #[test]
     fn a_merge_pauses_once_a_share_and_longer_after_a_large_row() {
-        let mut merge = merge(0);
+        let mut merge = merge(ASKED_FOR, 0);
         assert_eq!(merge.count(SHARE - 1), None);
         assert_eq!(merge.count(2), Some(SHARE_LASTS));
         assert_eq!(merge.count(SHARE - 2), None);
@@ -152,8 +163,20 @@ mod tests {
     }
 
     #[test]
+    fn small_rows_are_no_burst_unless_somebody_waits_for_their_merge() {
+        let check = |context, row_bytes: usize, milliseconds| {
+            let mut merge = merge(context, 0);
+            let lasts: Duration = (0..(12 << 20) / row_bytes).filter_map(|_| merge.count(row_bytes)).sum();
+            assert_eq!(lasts.as_millis(), milliseconds, "12 MiB in rows of {row_bytes} bytes");
+        };
+        check(BY_ITSELF, 4096, 690);
+        check(BY_ITSELF, 64, 3840);
+        check(ASKED_FOR, 64, 640);
+    }
+
+    #[test]
     fn pauses_shrink_with_the_backlog_and_end_before_writers_are_slowed() {
-        let lasts = |backlog| merge(backlog).count(SHARE).map(|lasts| lasts.as_micros());
+        let lasts = |backlog| merge(BY_ITSELF, backlog).count(SHARE).map(|lasts| lasts.as_micros());
         assert_eq!([2, 3, 8, 9, u64::MAX].map(lasts), [10_000, 5_000, 2_500, 0, 0].map(Some));
         for merged in TABLES_MERGED {
             assert_eq!(lasts(u64::from(TABLES_SLOWING - 1 - merged)), Some(0));
