@@ -158,7 +158,8 @@ class Speed:
         pieces, self.pieces = self.pieces, []
         before, self.ticks = self.ticks, processors()
         # Processor time leaves out what the host gave to others.
-        self.taken = (self.ticks[1] - before[1]) / max(1, self.ticks[0] - before[0])
+        wanted, stolen, idle = (now - then for now, then in zip(self.ticks, before))
+        self.taken, self.busy = stolen / max(1, wanted), wanted / max(1, wanted + idle)
         self.last = statistics.mean(pieces) / (1 - self.taken)
         self.works.append(self.last)
 
@@ -170,13 +171,13 @@ class Speed:
         return self.peak / statistics.mean(self.works[-self.BACK:])
 
     def told(self):
-        return f"the host took {self.taken:.0%} of the processors, a piece of work {self.last:.2f} ms"
+        return f"the processors were {self.busy:.0%} busy, the host took {self.taken:.0%}, a piece of work {self.last:.2f} ms"
 
 
 def processors():
-    """Ticks since boot in which work ran or wanted to, and those of them that the host gave to others (proc(5))."""
-    user, nice, system, _, _, irq, softirq, steal = map(int, pathlib.Path("/proc/stat").read_text().split()[1:9])
-    return user + nice + system + irq + softirq + steal, steal
+    """Ticks since boot in which work ran or wanted to, those of them that the host gave to others, and the idle ones (proc(5))."""
+    user, nice, system, idle, iowait, irq, softirq, steal = map(int, pathlib.Path("/proc/stat").read_text().split()[1:9])
+    return user + nice + system + irq + softirq + steal, steal, idle + iowait
 
 
 def told(lines):
