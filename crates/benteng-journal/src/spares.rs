@@ -70,7 +70,7 @@ const READING_REST_MAX: Duration = Duration::from_millis(50);
 /// A segment that fewer batches fill is only allocated.
 const BATCHES_MIN: u64 = 256;
 /// And one for batches beyond this: so many zeros take as long as the metadata of a sync.
-const SMALL_BYTES_MAX: u64 = 128 << 10;
+pub(crate) const SMALL_BYTES_MAX: u64 = 128 << 10;
 /// Released segments that are kept beyond the target: a journal that gives back what it takes then neither zeroes new
 /// files nor has the device discard old ones, and either holds up every sync on it. Two: uploads and
 /// removals come in turns.

@@ -5,6 +5,7 @@ mod release; // segments that nobody needs any more
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use crate::error::Error;
 use crate::fatal::must;
 use crate::options::{Carry, Options};
 use crate::record::{Body, Place, Position, Record, SegmentNo, own};
+use crate::spares::SMALL_BYTES_MAX;
 use crate::stats::Stats;
 use crate::sticky::{Stickies, joined};
 use crate::table::{Segment, Table};
@@ -251,7 +253,8 @@ impl Writer {
     }
 
     /// Writes behind the last record and syncs; `next` is where the records end.
-    async fn write(&mut self, parts: Vec<Bytes>, next: (u64, u64)) {
+    async fn write(&mut self, mut parts: Vec<Bytes>, next: (u64, u64)) {
+        parts.extend(rest_of_block(self.active.next.0..next.0, self.active.limit));
         let mut wait = STALL_MIN;
         // The very same bytes at the same place until there is room: another batch under
         // the same record numbers would put two plaintexts under one nonce (K1).
@@ -405,11 +408,38 @@ impl Writer {
     }
 }
 
+/// Zeros behind a small batch that begins a block. To write only a part of it, the system would first have to read the
+/// rest from the device, unless the page cache has it. `limit`: where the segment ends.
+fn rest_of_block(batch: Range<u64>, limit: u64) -> Option<Bytes> {
+    static BLOCK: [u8; 4096] = [0; 4096];
+    let block = BLOCK.len() as u64;
+    let end = batch.end.next_multiple_of(block);
+    let is_wanted = end - batch.start >= block && batch.end - batch.start <= SMALL_BYTES_MAX;
+    let n = usize::try_from(end - batch.end).ok().filter(|n| *n > 0 && is_wanted && end <= limit)?;
+    Some(Bytes::from_static(&BLOCK[..n]))
+}
+
 /// What a checkpoint carries of a body.
 fn carried(what: Carry, body: &Body) -> Option<Bytes> {
     match (what, body) {
         (Carry::TagOnly, _) => None,
         (Carry::Whole, Body::Seal(plain)) => Some(plain.clone()),
         (Carry::Whole, Body::Raw(parts)) => Some(joined(parts)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_small_batch_fills_the_block_that_it_begins_within_its_segment() {
+        let zeros = |batch, limit| rest_of_block(batch, limit).map(|zeros| zeros.len());
+        assert_eq!(zeros(4096..4112, 8192), Some(4080));
+        assert_eq!(zeros(8000..8208, 1 << 20), Some(4080));
+        assert_eq!(zeros(4112..4128, 8192), None, "the batch before has filled it");
+        assert_eq!(zeros(4096..8192, 8192), None);
+        assert_eq!(zeros(4096..4112, 8000), None, "the file must not grow");
+        assert_eq!(zeros(4096..4112 + SMALL_BYTES_MAX, 1 << 20), None);
     }
 }
