@@ -1,31 +1,30 @@
 //! openraft's state machine: applies entries in batches, builds and installs snapshots.
 
+mod effect; // what commands do to the rows
+
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Host, KvView};
-use benteng_meta::ids::{CommandId, StateSeq};
-use benteng_meta::{ClockRow, Envelope, Tx, codec, query};
+use benteng_host::{Host, probe};
+use benteng_meta::ids::StateSeq;
+use benteng_meta::{ClockRow, query};
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::SnapshotOf;
 use tokio::sync::watch;
 
+use self::effect::{Effect, Foreseen};
 use crate::clock::SiteClock;
 use crate::compare::Markers;
-use crate::log::LogStore;
+use crate::log::{LogStore, READ_BYTES};
 use crate::state::{Rows, Standing, State};
-use crate::types::{Applied, Entry, EntryPayload, LogId, SnapshotMeta, StoredMembership, Types};
+use crate::types::{Entry, EntryPayload, LogId, Proposal, SnapshotMeta, StoredMembership, Types};
 
 /// Entries applied as one batch at most: one batch is one write to the store.
 const BATCH_ENTRIES: usize = 512;
 /// Bytes of entries applied as one batch: a larger write would hold readers up.
 const BATCH_BYTES: usize = 2 << 20;
-/// A transaction of this size takes no further entry: a DELETE of a few bytes reads and moves thousands of rows.
-const TX_BYTES: usize = 8 << 20;
-/// Nor one that reads so many rows ahead: they are read again if it ends before their entries.
-const AHEAD_ROWS: usize = 4096;
 
 /// How far the state has come; what readers wait for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -63,6 +62,8 @@ pub(crate) struct Machine {
     progress: Arc<watch::Sender<Progress>>,
     clock: Arc<SiteClock>,
     markers: Markers,
+    /// The leader's last round, until something is applied.
+    foreseen: Arc<Mutex<Option<Foreseen>>>,
 }
 
 impl Machine {
@@ -71,7 +72,15 @@ impl Machine {
         let reached = query::clock(&state.live())?;
         let progress = Arc::new(watch::Sender::new(Progress { next, seq: reached.seq }));
         let clock = Arc::new(SiteClock::new(&*host.clock, reached.now));
-        Ok(Machine { host, state, log, progress, clock, markers: Markers::default() })
+        Ok(Machine {
+            host,
+            state,
+            log,
+            progress,
+            clock,
+            markers: Markers::default(),
+            foreseen: Arc::default(),
+        })
     }
 
     /// Site time: never behind the stamps of what was applied.
@@ -117,6 +126,44 @@ impl Machine {
         match self.host.fate.abort(&format!("J6: the state cannot be written: {e}")).await {}
     }
 
+    fn foreseen(&self) -> MutexGuard<'_, Option<Foreseen>> {
+        self.foreseen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Works out what `round` will do while the disks sync it. Nothing is written or told. Only the apply task may call it.
+    pub(crate) async fn foresee(&mut self, round: Vec<Proposal>) {
+        // A larger one is replicated in pieces, and applied so.
+        if round.len() > BATCH_ENTRIES
+            || round.iter().map(|one| one.envelope.len()).sum::<usize>() > READ_BYTES
+        {
+            return;
+        }
+        // It goes to the disk and the followers first.
+        tokio::task::yield_now().await;
+        // What fails here fails again when it counts.
+        *self.foreseen() =
+            Foreseen::new(&self.state.live(), self.state.standing().last, round, &self.markers).ok();
+    }
+
+    /// What the front of `batch` does to the rows as they are after the entry `last`.
+    fn effect_of(
+        &self,
+        batch: &[EntryResponder<Types>],
+        last: Option<LogId>,
+    ) -> benteng_meta::Result<Effect> {
+        let proposals = batch.iter().map(|(entry, _)| proposal_of(entry));
+        let foreseen = self.foreseen().take();
+        if let Some(foreseen) = foreseen {
+            if let Some(effect) = foreseen.come_true(last, proposals.clone()) {
+                probe("round_came_as_foreseen");
+                return Ok(effect);
+            }
+            probe("round_foreseen_in_vain");
+            metrics::counter!("benteng_raft_rounds_foreseen_in_vain_total").increment(1);
+        }
+        Effect::of(&self.state.live(), proposals, &self.markers)
+    }
+
     async fn apply_batch(&mut self, mut batch: Vec<EntryResponder<Types>>) -> Result<(), io::Error> {
         let Some(last) = batch.last().map(|(entry, _)| entry.log_id) else { return Ok(()) };
         for (entry, _) in &batch {
@@ -136,17 +183,20 @@ impl Machine {
     async fn apply_front(&mut self, batch: &mut Vec<EntryResponder<Types>>) -> Result<(), io::Error> {
         let mut standing = self.state.standing();
         standing.switched = false;
-        let live = self.state.live();
-        let applied = apply_some(&live, batch, &mut standing, &self.markers);
-        let AppliedSome { changes, answers, clock, marker } = match applied {
-            Ok(done) => done,
+        let Effect { changes, answers, clock, marker } = match self.effect_of(batch, standing.last) {
+            Ok(effect) => effect,
             Err(benteng_meta::Error::Decode { what, why }) => {
                 return Err(self.not_understood(what, &why).await);
             }
             Err(e @ benteng_meta::Error::Store(_)) => return Err(self.halt(e)),
         };
         let last = batch[answers.len() - 1].0.log_id;
-        assert_eq!(standing.last, Some(last), "I6: the last entry of a batch is the last applied");
+        standing.last = Some(last);
+        for (entry, _) in &batch[..answers.len()] {
+            if let EntryPayload::Membership(membership) = &entry.payload {
+                standing.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+            }
+        }
         if let Err(e) = self.state.commit(changes, standing).await {
             return Err(self.write_failed(e).await);
         }
@@ -183,66 +233,9 @@ fn digest(entry: &Entry) -> u128 {
     u128::from(*entry.log_id.leader_id) << 64 | u128::from(sum)
 }
 
-struct AppliedSome {
-    changes: benteng_host::Batch,
-    answers: Vec<Applied>,
-    clock: ClockRow,
-    /// What the last entry is, if a view is wanted as of it.
-    marker: Option<CommandId>,
-}
-
-/// Applies entries to one transaction over the live rows until that is full or a marker has come, one at least;
-/// each has its answer.
-fn apply_some(
-    live: &dyn KvView,
-    batch: &[EntryResponder<Types>],
-    standing: &mut Standing,
-    markers: &Markers,
-) -> benteng_meta::Result<AppliedSome> {
-    let mut tx = Tx::new(live);
-    let (mut commands, mut ahead) = (Vec::with_capacity(batch.len()), Vec::new());
-    let mut marker = None;
-    for (entry, _) in batch {
-        let command = command(entry)?;
-        marker = command.as_ref().and_then(|command| markers.awaited(command));
-        ahead.extend(command.iter().flat_map(benteng_meta::apply::asked_first));
-        commands.push(command);
-        if ahead.len() >= AHEAD_ROWS || marker.is_some() {
-            break;
-        }
-    }
-    tx.read_ahead(ahead)?;
-    let mut answers = Vec::with_capacity(commands.len());
-    for ((entry, _), command) in batch.iter().zip(&commands) {
-        answers.push(command.as_ref().map_or(Ok(Applied::Nothing), |command| apply_one(&mut tx, command))?);
-        if let EntryPayload::Membership(membership) = &entry.payload {
-            standing.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
-        }
-        standing.last = Some(entry.log_id);
-        if tx.bytes() >= TX_BYTES {
-            break;
-        }
-    }
-    let clock = query::clock(&tx)?;
-    let marker = marker.filter(|_| answers.len() == commands.len());
-    Ok(AppliedSome { changes: tx.into_batch(), answers, clock, marker })
-}
-
-/// The command in an entry, if it holds one. Gateways decode what they are about to propose, so this fails on a
-/// newer version only.
-fn command(entry: &Entry) -> benteng_meta::Result<Option<Envelope>> {
-    let EntryPayload::Normal(proposal) = &entry.payload else { return Ok(None) };
-    let mut envelope: Envelope = codec::decode(&proposal.envelope)?;
-    envelope.stamp = proposal.stamp;
-    Ok(Some(envelope))
-}
-
-fn apply_one(tx: &mut Tx<'_>, envelope: &Envelope) -> benteng_meta::Result<Applied> {
-    let outcome = match benteng_meta::apply::apply(tx, envelope) {
-        Err(e) if planted(Bug::BrokenStateRejects) => Err(benteng_meta::Rejection::Invalid(e.to_string())),
-        outcome => outcome?,
-    };
-    Ok(Applied::Outcome(Box::new(outcome)))
+fn proposal_of(entry: &Entry) -> Option<&Proposal> {
+    let EntryPayload::Normal(proposal) = &entry.payload else { return None };
+    Some(proposal)
 }
 
 impl RaftStateMachine<Types> for Machine {
@@ -265,9 +258,7 @@ impl RaftStateMachine<Types> for Machine {
             while batch.len() < BATCH_ENTRIES && bytes < BATCH_BYTES {
                 let Some(Some(next)) = entries.next().now_or_never() else { break };
                 let next = next?;
-                if let EntryPayload::Normal(p) = &next.0.payload {
-                    bytes += p.envelope.len();
-                }
+                bytes += proposal_of(&next.0).map_or(0, |proposal| proposal.envelope.len());
                 batch.push(next);
             }
             self.apply_batch(batch).await?;
@@ -299,6 +290,7 @@ impl RaftStateMachine<Types> for Machine {
         };
         let standing =
             Standing { last: meta.last_log_id, membership: meta.last_membership.clone(), switched: true };
+        *self.foreseen() = None;
         if let Err(e) = self.state.switch(fresh, standing).await {
             return Err(self.write_failed(e).await);
         }
@@ -330,53 +322,5 @@ impl RaftSnapshotBuilder<Types> for Machine {
             self.state.flush().await.map_err(io::Error::other)?;
         }
         Ok(snapshot)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use benteng_meta::ids::*;
-    use benteng_meta::{BlobRow, Body, Command, DeleteKey, ETag, ObjectRow, UsageRow, key};
-    use bytes::Bytes;
-
-    use super::*;
-    use crate::types::Proposal;
-
-    /// Of four DELETEs, each of which names one object of `bytes` so many `times`, `expected` go into the first write.
-    fn check(bytes: usize, times: usize, expected: u8) {
-        let (bucket, at) = (BucketId::default(), SiteTime(0));
-        let usage = codec::encode(&UsageRow::default());
-        let mut rows = BTreeMap::from([(key::site(), Bytes::new()), (key::usage(bucket), usage)]);
-        let mut batch: Vec<EntryResponder<Types>> = Vec::new();
-        for n in 1..=4_u8 {
-            let (blob, name) = (BlobId::from_random([n; 16]), n.to_string());
-            let etag = ETag { md5: [0; 16], parts: None };
-            let row = ObjectRow { blob, size: 0, etag, modified: at, seq: StateSeq(0), checksum: None };
-            rows.insert(key::object(bucket, name.as_bytes()), codec::encode(&row));
-            let (dek, body) = (Bytes::new(), Body::Inline(vec![0_u8; bytes].into()));
-            let described = benteng_meta::Described::default();
-            let row = BlobRow { bucket, key: name.clone(), size: 0, dek, checksum: None, described, body };
-            rows.insert(key::blob(blob), codec::encode(&row));
-            let keys = vec![DeleteKey { key: name, if_match: None }; times];
-            let (id, command) = (CommandId::from_random([n; 16]), Command::DeleteObjects { bucket, keys });
-            let envelope = codec::encode(&Envelope { id, stamp: at, deadline: at, gateway: None, command });
-            let log_id = LogId::from(crate::wire::WireLogId { term: 1, index: n.into() });
-            let payload = EntryPayload::Normal(Proposal { stamp: at, envelope });
-            batch.push((Entry { log_id, payload }, None));
-        }
-        let mut standing = Standing::default();
-        let answers =
-            apply_some(&rows, &batch, &mut standing, &Markers::default()).expect("readable").answers;
-        assert_eq!(answers.len(), usize::from(expected));
-        assert_eq!(standing.last.map(|last| last.index), Some(u64::from(expected)));
-    }
-
-    #[test]
-    fn i7_a_write_ends_with_the_entry_that_fills_it() {
-        check(1, 1, 4);
-        check(TX_BYTES / 2, 1, 2);
-        check(1, AHEAD_ROWS / 3, 3);
     }
 }

@@ -2,21 +2,28 @@
 //!
 //! Raft tells it at once, in a message without entries. That costs two messages a follower and round, and the follower
 //! applies just when its clients are to be answered. With the next entries it applies while its disk syncs those.
+//!
+//! And while nobody reads there, small rounds are told several at once: to apply one command costs nearly as much as to
+//! apply some (decision 0060).
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_host::{Clock, timeout};
+use benteng_host::{Clock, Mono, timeout};
 use futures::stream::Fuse;
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::LogIdOptionExt;
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
 
-use crate::types::Types;
+use crate::types::{LogId, Types};
+
+type Append = AppendEntriesRequest<Types>;
 
 /// How long a notice waits for entries: longer than rounds are apart while somebody writes.
 const HELD: Duration = Duration::from_millis(20);
+/// So many committed entries are worth a write of their own.
+const PLENTY: u64 = 32;
 
 /// The greatest read index that this node has given to another one.
 #[derive(Clone, Default)]
@@ -38,21 +45,31 @@ pub(crate) struct Thinned<S> {
     requests: Fuse<S>,
     clock: Arc<dyn Clock>,
     awaited: watch::Receiver<u64>,
-    /// Entries of which the follower was told that they are committed.
-    told: u64,
+    /// What the follower was told is committed, and when.
+    told: Option<LogId>,
+    told_at: Mono,
+    /// The read index that was awaited at the last look, and since when.
+    read: u64,
+    read_at: Mono,
+    /// What the last entries have left unsaid.
+    withheld: Option<Append>,
 }
 
-impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Thinned<S> {
+impl<S: Stream<Item = Append> + Unpin> Thinned<S> {
     pub(crate) fn new(requests: S, clock: Arc<dyn Clock>, awaited: &Awaited) -> Thinned<S> {
-        Thinned { requests: requests.fuse(), clock, awaited: awaited.0.subscribe(), told: 0 }
+        let (requests, awaited, now) = (requests.fuse(), awaited.0.subscribe(), clock.now());
+        Thinned { requests, clock, awaited, told: None, told_at: now, read: 0, read_at: now, withheld: None }
     }
 
     /// The next request that is to be sent. Cancellation: a notice may be lost.
-    pub(crate) async fn next(&mut self) -> Option<AppendEntriesRequest<Types>> {
-        let mut request = self.requests.next().await?;
+    pub(crate) async fn next(&mut self) -> Option<Append> {
+        let mut request = match self.withheld.take() {
+            Some(notice) => notice,
+            None => self.requests.next().await?,
+        };
         let until = self.clock.now() + HELD;
         while request.entries.is_empty() {
-            let (told, left) = (self.told, until.since(self.clock.now()));
+            let (told, left) = (self.told.next_index(), until.since(self.clock.now()));
             let awaited = async { self.awaited.wait_for(|awaited| *awaited > told).await.is_ok() };
             let later = futures::select_biased! {
                 later = self.requests.next() => later,
@@ -63,8 +80,26 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Thinned<S> {
                 None => break,
             }
         }
-        self.told = request.leader_commit.next_index();
-        Some(request)
+        Some(self.tell_or_withhold(request))
+    }
+
+    /// Entries that have little to tell say no more than the follower knows; the rest becomes a notice, and waits as any.
+    fn tell_or_withhold(&mut self, mut request: Append) -> Append {
+        let (now, awaited) = (self.clock.now(), *self.awaited.borrow());
+        if awaited != self.read {
+            (self.read, self.read_at) = (awaited, now);
+        }
+        let news = request.leader_commit.next_index().saturating_sub(self.told.next_index());
+        let can_wait = now.since(self.told_at) < HELD && now.since(self.read_at) >= HELD;
+        match request.entries.last() {
+            Some(last) if can_wait && (1..PLENTY).contains(&news) => {
+                let leader_commit = std::mem::replace(&mut request.leader_commit, self.told);
+                let (vote, prev_log_id) = (request.vote, Some(last.log_id));
+                self.withheld = Some(Append { vote, prev_log_id, leader_commit, entries: Vec::new() });
+            }
+            _ => (self.told, self.told_at) = (request.leader_commit, now),
+        }
+        request
     }
 }
 
@@ -79,10 +114,8 @@ mod tests {
     use futures::poll;
 
     use super::*;
-    use crate::types::{Entry, EntryPayload, LogId, Vote};
+    use crate::types::{Entry, EntryPayload, Vote};
     use crate::wire::WireLogId;
-
-    type Append = AppendEntriesRequest<Types>;
 
     /// Milliseconds that the test sets.
     #[derive(Clone, Default)]
@@ -177,5 +210,65 @@ mod tests {
         drop(raft);
         assert_eq!(told(poll!(Box::pin(thinned.next()))), Poll::Ready(Some((0, 6))));
         assert_eq!(told(poll!(Box::pin(thinned.next()))), Poll::Ready(None));
+    }
+
+    /// A follower that was told of entry 4 at 100 ms, long after the last read.
+    async fn unread(
+        hand: &Hand,
+        awaited: &Awaited,
+    ) -> (UnboundedSender<Append>, Thinned<UnboundedReceiver<Append>>) {
+        let (raft, requests) = unbounded();
+        let mut thinned = Thinned::new(requests, Arc::new(hand.clone()), awaited);
+        hand.0.store(100, Ordering::Relaxed);
+        assert_eq!(passed(&raft, &mut thinned, append(4, 5, 4)).await, 5);
+        (raft, thinned)
+    }
+
+    /// How many entries `request` says are committed when it leaves, which it does at once.
+    async fn passed(
+        raft: &UnboundedSender<Append>,
+        thinned: &mut Thinned<UnboundedReceiver<Append>>,
+        request: Append,
+    ) -> u64 {
+        raft.unbounded_send(request).expect("is open");
+        match told(poll!(Box::pin(thinned.next()))) {
+            Poll::Ready(Some((1.., committed))) => committed,
+            other => panic!("entries never wait: {other:?}"),
+        }
+    }
+
+    #[tokio::test]
+    async fn small_rounds_are_told_together_until_it_is_time_or_they_are_plenty() {
+        let (hand, awaited) = (Hand::default(), Awaited::default());
+        let (raft, mut thinned) = unread(&hand, &awaited).await;
+        assert_eq!(passed(&raft, &mut thinned, append(5, 6, 5)).await, 5);
+        hand.0.store(119, Ordering::Relaxed);
+        assert_eq!(passed(&raft, &mut thinned, append(6, 7, 6)).await, 5);
+        hand.0.store(120, Ordering::Relaxed);
+        assert_eq!(passed(&raft, &mut thinned, append(7, 38, 7)).await, 8);
+        assert_eq!(passed(&raft, &mut thinned, append(38, 39, 38)).await, 8);
+        assert_eq!(passed(&raft, &mut thinned, append(39, 40, 39)).await, 40);
+    }
+
+    #[tokio::test]
+    async fn what_is_withheld_goes_at_once_to_a_reader_and_nothing_is_while_they_come() {
+        let (hand, awaited) = (Hand::default(), Awaited::default());
+        let (raft, mut thinned) = unread(&hand, &awaited).await;
+        assert_eq!(passed(&raft, &mut thinned, append(5, 7, 5)).await, 5);
+        awaited.raise(6);
+        let Poll::Ready(Some(notice)) = poll!(Box::pin(thinned.next())) else { panic!("a reader waits") };
+        assert_eq!((notice.prev_log_id.next_index(), notice.leader_commit.next_index()), (8, 6));
+        assert_eq!(passed(&raft, &mut thinned, append(7, 8, 7)).await, 8);
+    }
+
+    #[tokio::test]
+    async fn what_is_withheld_goes_though_raft_says_nothing_more() {
+        let (hand, awaited) = (Hand::default(), Awaited::default());
+        let (raft, mut thinned) = unread(&hand, &awaited).await;
+        assert_eq!(passed(&raft, &mut thinned, append(5, 6, 6)).await, 5);
+        let mut next = Box::pin(thinned.next());
+        assert!(poll!(&mut next).is_pending());
+        hand.0.store(120, Ordering::Relaxed);
+        assert_eq!(told(poll!(next)), Poll::Ready(Some((0, 7))));
     }
 }

@@ -95,6 +95,8 @@ bugs! {
     TermsUnkept = "S3",
     /// Replicas compare their rows as they are, not as of one entry.
     LiveRowsCompared = "I6",
+    /// A node applies what it has worked out as the leader, whatever was committed.
+    ForeseenIsTrusted = "I6",
     /// A snapshot says where the state stood, and hands out what it became since.
     SnapshotOfLiveRows = "S4",
     /// The log is purged up to a snapshot that was never flushed.

@@ -48,6 +48,8 @@ pub const PROBES: &[&str] = &[
     "proposal_settled",
     "raft_append_durable",
     "raft_vote_durable",
+    "round_came_as_foreseen",
+    "round_foreseen_in_vain",
     "rows_compared",
     "rpc_dial_failed",
     "rpc_link_dropped",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use benteng_host::planted::Bug;
 use benteng_host::{Batch, Visit};
+use benteng_meta::Command;
 use benteng_meta::ids::NodeId;
 use benteng_meta::key::Table;
 use benteng_objects::{NodeView, RowsReport};
@@ -17,6 +18,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i6_a_replica_loses_a_row_without_a_trace", &[], loses_a_row),
     Scenario::new("i6_rows_are_compared_beside_writes", &[Bug::LiveRowsCompared], beside_writes),
     Scenario::new("i6_a_scrub_ends_without_other_replicas", &[], without_others),
+    Scenario::new("i6_a_leader_foresees_in_vain", &[Bug::ForeseenIsTrusted], foresees_in_vain),
 ];
 
 fn seen(stage: &mut Stage, node: u64) -> Result<NodeView, String> {
@@ -104,4 +106,23 @@ fn without_others(stage: &mut Stage) -> Played {
         broken!("beside one member it says {beside_one:?}, and alone {alone:?}");
     }
     Ok(())
+}
+
+/// It has worked out commands that reach nobody, and the next leader commits others in their place.
+fn foresees_in_vain(stage: &mut Stage) -> Played {
+    let (leader, one, _) = stage.followers()?;
+    stage.put(leader, "akta", 1, 20)?;
+    stage.converges()?;
+    let before = stage.count("round_foreseen_in_vain");
+    stage.isolate(leader);
+    let lost =
+        Command::CreateNamespace { name: "hilang".into(), owner: "admin".into(), properties: Vec::new() };
+    if stage.propose(leader, lost)?.is_ok() {
+        broken!("I1: node {leader} has committed alone");
+    }
+    stage.put(one, "akta", 2, 20)?;
+    stage.rejoin(leader);
+    stage.converges()?;
+    stage.reads(leader, "akta", 2)?;
+    stage.reaches("round_foreseen_in_vain", before, 1)
 }
