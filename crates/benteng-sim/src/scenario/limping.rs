@@ -226,10 +226,14 @@ fn serves_at(stage: &mut Stage, round_trip_ms: u64) -> Played {
     round_trips_take(stage, round_trip_ms);
     // Everybody must dial anew.
     stage.cut_all_power()?;
+    let began = stage.sim.elapsed();
     // Replicas that had flushed everything are alike before anybody leads.
     let is_ready = |stage: &Stage, node| stage.site.node(node).is_some_and(|node| node.ready().is_ok());
     stage.until("all nodes are ready", 60, |stage| (1..=3).all(|node| is_ready(stage, node)))?;
     stage.converges()?;
+    if stage.sim.elapsed().saturating_sub(began) > Duration::from_mins(1) {
+        broken!("the site is not ready and whole within a minute of its power cut");
+    }
     outlives_its_leader(stage)?;
     stays_calm(stage)
 }
