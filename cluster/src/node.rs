@@ -234,11 +234,14 @@ fn core_options(
     if let Origin::Join { peers } = &formation.origin {
         options.peers = peers.iter().map(|(id, addr)| (NodeId(*id), addr.clone())).collect();
     }
-    // Two thirds for bodies on their way in, the rest for reading ahead.
+    // A third for bodies on their way in; a sixth each for other gateways' half of the backlog, for reading ahead, for pieces
+    // in connections, and for buffers that are kept (decision 0061).
     let requests = mib(config.limits.requests_mib);
     options.limits = Limits {
-        write_bytes: requests / 3 * 2,
-        read_bytes: requests / 3,
+        write_bytes: requests / 3,
+        // A chunk of each of eight gateways at least.
+        backlog_bytes: (requests / 3).max(mib(32)),
+        read_bytes: requests / 6,
         listings: Handle::current().metrics().num_workers(),
         inline: usize::try_from(config.objects.inline_kib).unwrap_or(0) << 10,
         rates: rates(config),

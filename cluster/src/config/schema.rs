@@ -148,7 +148,13 @@ pub(super) const KEYS: &[Key] = &[
         "64",
         "Write buffers of the metadata store, MiB.",
     ),
-    key("limits", "requests_mib", Kind::Number(32, 1 << 20), "192", "Object bytes in flight, MiB."),
+    key(
+        "limits",
+        "requests_mib",
+        Kind::Number(32, 1 << 20),
+        "192",
+        "Object bytes in flight, MiB; the same on all nodes.",
+    ),
     key(
         "limits",
         "sql_mib",

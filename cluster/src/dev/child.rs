@@ -22,13 +22,17 @@ pub(super) struct Child {
 }
 
 impl Child {
-    /// Starts a node with this configuration. Called on the main thread: the kernel's
+    /// Starts a node with this configuration, which has so many `workers`. Called on the main thread: the kernel's
     /// parent-death signal follows the thread that forked, not the process.
-    pub(super) fn start(config: &Path) -> Result<Child> {
+    pub(super) fn start(config: &Path, workers: i64) -> Result<Child> {
         // A binary that was replaced while we run is still there under this name.
         let own = std::env::current_exe().ok().filter(|path| path.exists());
         let mut command = Command::new(own.unwrap_or_else(|| "/proc/self/exe".into()));
         command.arg("node-child").arg("--config").arg(config);
+        if std::env::var_os("MALLOC_CONF").is_none() {
+            // By itself jemalloc has four arenas for each core of the machine, and each keeps what it once needed.
+            command.env("MALLOC_CONF", format!("narenas:{workers}"));
+        }
         command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true);
         let mut process = command.spawn().context("cannot start a node's process")?;
         let pid = process.id().context("a node ended before it began")?;

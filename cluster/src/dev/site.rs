@@ -288,9 +288,9 @@ impl Site {
     }
 
     fn spawn(&mut self, index: u8) -> Result<()> {
-        let config = self.config_file(index);
+        let (config, workers) = (self.config_file(index), self.workers());
         let slot = self.slot(index)?;
-        let child = Child::start(&config)?;
+        let child = Child::start(&config, workers)?;
         slot.pid = child.pid();
         slot.child = Some(child);
         Ok(())

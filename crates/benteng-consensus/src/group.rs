@@ -102,7 +102,7 @@ impl GroupOptions {
             alone: None,
             was_member: false,
             segment_bytes: 64 << 20,
-            cache_bytes: 32 << 20,
+            cache_bytes: 16 << 20,
             log_keep: 20_000,
         }
     }

@@ -1,11 +1,25 @@
-//! Bytes that were read and that their reader may change where they lie.
+//! Bytes that their owner may change where they lie.
+
+mod pages; // huge pages that are lent
 
 use std::fmt;
-use std::ops::{Deref, DerefMut};
+use std::ops::{Deref, DerefMut, RangeInclusive};
+use std::sync::LazyLock;
 
 use bytes::{Bytes, BytesMut};
 
-/// As `BytesMut`, but its memory may be one that a disk has lent, and goes back when the last of it is dropped.
+pub(crate) use self::pages::{PAGE_BYTES, Pages};
+
+/// Lengths of a full chunk, with what stands around it in a message.
+const CHUNK_SIZED: RangeInclusive<usize> = 4 << 20..=(4 << 20) + 4096;
+/// Stretches of that size that the process keeps while nobody needs them.
+const CHUNKS_KEPT: usize = 6;
+
+/// Past the allocator, which rounds a chunk up by a quarter, and keeps what was freed for seconds, thread by thread. How
+/// many are out is for the borrowers' budgets to bound (decision 0061).
+static CHUNKS: LazyLock<Pages> = LazyLock::new(|| Pages::new(*CHUNK_SIZED.end(), usize::MAX, CHUNKS_KEPT));
+
+/// As `BytesMut`, but its memory may be lent, and goes back when the last of it is dropped.
 pub struct Buffer(Memory);
 
 enum Memory {
@@ -14,7 +28,17 @@ enum Memory {
 }
 
 impl Buffer {
-    pub(crate) fn lent(memory: impl DerefMut<Target = [u8]> + Send + Sync + 'static) -> Buffer {
+    /// `len` bytes to write into. They may be what an earlier owner has left: pass on only those that were written (I5).
+    pub fn unfilled(len: usize) -> Buffer {
+        Buffer::unfilled_chunk(len).unwrap_or_else(|| Buffer(Memory::Heap(BytesMut::zeroed(len))))
+    }
+
+    /// As [`Buffer::unfilled`] if `len` is about that of a full chunk; `None` if the heap serves as well.
+    pub fn unfilled_chunk(len: usize) -> Option<Buffer> {
+        CHUNK_SIZED.contains(&len).then(|| CHUNKS.lend()).flatten().map(|page| page.into_buffer(0..len))
+    }
+
+    fn lent(memory: impl DerefMut<Target = [u8]> + Send + Sync + 'static) -> Buffer {
         Buffer(Memory::Lent(Box::new(memory)))
     }
 

@@ -10,7 +10,7 @@
 //! Not here: sealing of values (`benteng-keys`), records and group commit
 //! (`benteng-journal`), TLS and framing (`benteng-rpc`).
 
-mod buffer; // bytes that their reader may change in place
+mod buffer; // bytes that their owner may change in place
 #[cfg(debug_assertions)]
 pub mod conformance; // behaviour that every Disk and Kv must show
 mod disk; // files by name, positional I/O, explicit durability

@@ -117,6 +117,10 @@ bugs! {
     StragglersAwaited = "I7",
     /// The last copy is left to repair after a fixed time, also if all holders are slow.
     HedgedUnderLoad = "I1",
+    /// A gateway sends a holder all the chunks that it has.
+    HolderFlooded = "I7",
+    /// A holder keeps any number of chunks in memory that wait for its disk.
+    BacklogUnbounded = "I7",
     /// A peer counts as down, and loses its connection, for a call that only waits for its disk.
     SlowIsDown = "I1",
     /// A new connection is dropped by the call that has spent its time on dialling it.

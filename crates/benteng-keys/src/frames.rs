@@ -9,12 +9,13 @@
 use benteng_host::Buffer;
 use benteng_host::planted::{Bug, planted};
 use benteng_meta::ids::{Attempt, BlobId, ChunkId, PartNumber};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum};
 
 use crate::aead::{Cipher, NONCE};
 use crate::error::{Error, Result};
-use crate::layout::{CHUNK_FRAMES, CHUNK_PLAIN, FRAME_CIPHER, FRAME_PLAIN, PartLayout, TAG};
+use crate::layout::{CHUNK_FRAMES, CHUNK_PLAIN, FRAME_CIPHER, PartLayout, TAG};
+use crate::unsealed::Unsealed;
 use crate::wrap::PartKey;
 
 const FRAME_VERSION: u8 = 1;
@@ -122,59 +123,34 @@ impl Sealer {
         self.sequence
     }
 
-    /// Seals the next chunk in one pass: each frame is copied once, encrypted in place and
+    /// Seals the next chunk in one pass: each frame is encrypted in place and
     /// checksummed while it is in the CPU's cache (~1 ms per 4 MiB: yield between chunks).
     ///
-    /// `plain`: pieces of the body in order, 1 B to 4 MiB together; less than 4 MiB only with
+    /// `plain`: 1 B to 4 MiB; less than 4 MiB only with
     /// `Last::Yes`. An empty part has no chunk at all.
     /// Panics (K2) on a chunk after the last, and on lengths that no chunk has.
-    pub fn seal_chunk(&mut self, plain: impl IntoIterator<Item = Bytes>, last: Last) -> Sealed {
+    pub fn seal_chunk(&mut self, plain: Unsealed, last: Last) -> Sealed {
         assert!(!self.ended, "K2: chunk {} follows the last one", self.frames.chunk(self.sequence));
         let sequence = self.sequence;
         let aad = self.frames.aad(sequence);
-        let pieces: Vec<Bytes> = plain.into_iter().collect();
-        let len: usize = pieces.iter().map(Bytes::len).sum();
+        let len = plain.len();
         let right = if last == Last::Yes { (1..=CHUNK_PLAIN).contains(&len) } else { len == CHUNK_PLAIN };
         assert!(right, "K2: chunk {} has {len} plaintext bytes, {last:?}", self.frames.chunk(sequence));
 
-        let count = len.div_ceil(FRAME_PLAIN);
-        let mut out = BytesMut::with_capacity(len + count * TAG);
+        let (mut buffer, used) = plain.into_buffer();
+        let count = used.div_ceil(FRAME_CIPHER);
         let mut frame_crcs = Vec::with_capacity(count);
-        let mut source = Source { pieces: pieces.into_iter(), rest: Bytes::new() };
-        for frame in 0..count {
-            let start = out.len();
-            let take = FRAME_PLAIN.min(len - frame * FRAME_PLAIN);
-            source.copy_to(&mut out, take);
+        for (frame, bytes) in buffer[..used].chunks_mut(FRAME_CIPHER).enumerate() {
             let number = u32::try_from(frame).ok().and_then(|frame| counter(sequence, frame));
             let number = number.expect("K2: a part has at most 2^32 frames, 256 TiB");
             let is_last = last == Last::Yes && frame + 1 == count;
-            let tag = self.frames.cipher.seal(self.frames.nonce(number, is_last), &aad, &mut out[start..]);
-            out.extend_from_slice(&tag);
-            frame_crcs.push(crc32c(&out[start..]));
+            let (text, tag) = bytes.split_at_mut(bytes.len() - TAG);
+            tag.copy_from_slice(&self.frames.cipher.seal(self.frames.nonce(number, is_last), &aad, text));
+            frame_crcs.push(crc32c(bytes));
         }
         self.sequence += 1;
         self.ended = last == Last::Yes;
-        Sealed { chunk: self.frames.chunk(sequence), frame_crcs, bytes: out.freeze() }
-    }
-}
-
-/// Pieces of a body, read as one run of bytes.
-struct Source {
-    pieces: std::vec::IntoIter<Bytes>,
-    rest: Bytes,
-}
-
-impl Source {
-    /// Moves the next `n` bytes behind `out`; the caller knows that there are so many.
-    fn copy_to(&mut self, out: &mut BytesMut, mut n: usize) {
-        while n > 0 {
-            while self.rest.is_empty() {
-                self.rest = self.pieces.next().expect("the pieces were counted before");
-            }
-            let piece = self.rest.split_to(n.min(self.rest.len()));
-            out.extend_from_slice(&piece);
-            n -= piece.len();
-        }
+        Sealed { chunk: self.frames.chunk(sequence), frame_crcs, bytes: buffer.freeze().slice(..used) }
     }
 }
 

@@ -24,6 +24,7 @@ mod layout; // arithmetic of parts, chunks and frames
 mod records; // journal records: one salt per segment, nonce = record number
 mod secret; // 32 secret bytes that wipe themselves
 mod unseal; // the root key: key file and passphrase
+mod unsealed; // plain bytes of a chunk, in the place of its frames
 mod values; // values of the ordered store: compressed, then sealed
 mod wrap; // keys under keys
 
@@ -38,5 +39,6 @@ pub use layout::{
 pub use records::{RECORD_OVERHEAD, RecordKey, RecordKeys};
 pub use secret::SecretBytes32;
 pub use unseal::{Cost, RootKey, SealedRoot};
+pub use unsealed::Unsealed;
 pub use values::{VALUE_OVERHEAD, ValueOpener, ValueSealer, ValueSeries};
 pub use wrap::{BucketKey, Dek, Kek, Keyring, PartKey, WrappedKey};

@@ -12,8 +12,8 @@ use crate::core::Core;
 use crate::spool::Spool;
 use crate::{Error, Result};
 
-/// A body is slow if it brings less than `BRISK` bytes between two looks: 1 MiB a second.
-const LOOK: Duration = Duration::from_millis(250);
+/// A body is slow if it brings less than `BRISK` bytes between two looks: 2 MiB a second.
+const LOOK: Duration = Duration::from_millis(125);
 const BRISK: u64 = 256 << 10;
 /// What a slow body gathers in memory before that goes to its spool.
 const BLOCK: usize = FRAME_PLAIN;
@@ -22,7 +22,6 @@ const BLOCK: usize = FRAME_PLAIN;
 ///
 /// Errors: `Body`, `Length`, `TooLarge`; `Unavailable` if there is no room in time. Cancellation: the body is lost.
 pub(crate) async fn next_cut(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Result<(Permit, Option<Cut>)> {
-    // Plain and sealed bytes are there at once only while the pool works on them.
     let share = cutter.expected().max(1);
     let permit = room(core, cutter.total() > 0, share).await?;
     if share > BLOCK {
@@ -30,7 +29,7 @@ pub(crate) async fn next_cut(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Res
         return Box::pin(gather_large(core, dek, cutter, (share, permit))).await;
     }
     cutter.gather(CHUNK_PLAIN).await?;
-    Ok((permit, cutter.cut(Vec::new())))
+    Ok((permit, cutter.cut()))
 }
 
 /// Under overload new bodies are refused. To refuse one midway would waste all that it has sent (decision 0055).
@@ -46,7 +45,7 @@ async fn gather_large(
     (share, permit): (usize, Permit),
 ) -> Result<(Permit, Option<Cut>)> {
     let Some(spool) = gather_until_in_the_way(core, dek, cutter).await? else {
-        return Ok((permit, cutter.cut(Vec::new())));
+        return Ok((permit, cutter.cut()));
     };
     let mut spool = spool.append(cutter.set_aside()).await?;
     drop(permit);
@@ -60,7 +59,9 @@ async fn gather_large(
         spool = spool.append(cutter.set_aside()).await?;
     }
     let permit = room(core, true, share).await?;
-    Ok((permit, cutter.cut(spool.take_back().await?)))
+    let aside = spool.take_back(cutter.gathered()).await?;
+    cutter.put_back(aside);
+    Ok((permit, cutter.cut()))
 }
 
 /// Gathers a whole cut in memory, or ends before that with a spool for it. A node whose disk takes nothing is still a

@@ -1,21 +1,15 @@
 //! Cuts a request body into pieces of the size of a chunk, whatever sizes it comes in.
 
-use benteng_keys::{CHUNK_PLAIN, Last};
-use bytes::{Bytes, BytesMut};
+use benteng_keys::{CHUNK_PLAIN, Last, Unsealed};
+use bytes::Bytes;
 use futures::StreamExt;
 
 use crate::{BodyIn, Error, Result};
 
-/// Pieces below this are gathered in one buffer: a body that comes byte by byte must not
-/// cost a handle per byte.
-const GATHER: usize = 16 << 10;
-
-/// Plain bytes of one chunk, in pieces as they came.
+/// One chunk of a body.
 pub(crate) struct Cut {
-    /// The pieces, 1 B to 4 MiB together.
-    pub(crate) pieces: Vec<Bytes>,
-    /// Their length in bytes.
-    pub(crate) len: usize,
+    /// 1 B to 4 MiB.
+    pub(crate) plain: Unsealed,
     /// Whether the body ends with them.
     pub(crate) last: Last,
 }
@@ -26,8 +20,10 @@ pub(crate) struct Cutter {
     declared: Option<u64>,
     limit: u64,
     total: u64,
-    /// What came beyond the last cut and is in memory.
-    gathered: Gathered,
+    /// What is in memory of the next cut.
+    gathered: Unsealed,
+    /// What came beyond that.
+    beyond: Bytes,
     /// Bytes of the next cut that were set aside.
     aside: usize,
     ended: bool,
@@ -36,7 +32,8 @@ pub(crate) struct Cutter {
 impl Cutter {
     /// Cuts `body`, which must have `declared` bytes if that is said, and may have `limit`.
     pub(crate) fn new(body: BodyIn, declared: Option<u64>, limit: u64) -> Cutter {
-        Cutter { body, declared, limit, total: 0, gathered: Gathered::default(), aside: 0, ended: false }
+        let (gathered, beyond) = Default::default();
+        Cutter { body, declared, limit, total: 0, gathered, beyond, aside: 0, ended: false }
     }
 
     /// Bytes that came so far.
@@ -44,10 +41,15 @@ impl Cutter {
         self.total
     }
 
+    /// Bytes of the next cut so far, those set aside included.
+    pub(crate) fn gathered(&self) -> usize {
+        self.aside + self.gathered.len()
+    }
+
     /// How many bytes the next cut takes at most, as far as that is known.
     pub(crate) fn expected(&self) -> usize {
         let cut = u64::try_from(CHUNK_PLAIN).unwrap_or(u64::MAX);
-        let carried = u64::try_from(self.aside + self.gathered.len).unwrap_or(u64::MAX);
+        let carried = u64::try_from(self.gathered() + self.beyond.len()).unwrap_or(u64::MAX);
         let left = self.declared.map_or(cut, |n| n.saturating_sub(self.total).saturating_add(carried));
         usize::try_from(left.min(cut)).unwrap_or(CHUNK_PLAIN)
     }
@@ -56,42 +58,61 @@ impl Cutter {
     ///
     /// Errors: `Body`, `Length`, `TooLarge`. Cancellation: nothing is lost.
     pub(crate) async fn gather(&mut self, most: usize) -> Result<bool> {
-        // One byte more than a chunk tells that this one is not the last.
-        while self.aside + self.gathered.len <= CHUNK_PLAIN && !self.ended {
-            if self.gathered.len > most {
+        loop {
+            self.take_in(most);
+            // One byte more than a chunk tells that this one is not the last.
+            if self.ended || !self.beyond.is_empty() {
+                return Ok(true);
+            }
+            if self.gathered.len() > most {
                 return Ok(false);
             }
             match self.body.next().await {
                 Some(Ok(piece)) => {
                     self.count(piece.len())?;
-                    self.gathered.push(piece);
+                    self.beyond = piece;
                 }
                 Some(Err(e)) => return Err(Error::Body(e)),
                 None => self.end()?,
             }
         }
-        Ok(true)
     }
 
-    /// Hands out what is in memory of the next cut; [`Cutter::cut`] wants it back.
-    pub(crate) fn set_aside(&mut self) -> Vec<Bytes> {
-        let (pieces, len, rest) = std::mem::take(&mut self.gathered).cut(CHUNK_PLAIN - self.aside);
-        self.gathered.push(rest);
-        self.aside += len;
-        pieces
-    }
-
-    /// The cut that is whole, beginning with what was set `aside`; `None` behind the end. All but the last have exactly
-    /// 4 MiB.
-    pub(crate) fn cut(&mut self, mut aside: Vec<Bytes>) -> Option<Cut> {
-        let mut pieces = self.set_aside();
-        if !aside.is_empty() {
-            aside.append(&mut pieces);
-            pieces = aside;
+    /// Copies what belongs to the next cut. Kept as it came, a piece would hold all of its connection's buffer.
+    fn take_in(&mut self, most: usize) {
+        if self.beyond.is_empty() {
+            return;
         }
-        let len = std::mem::take(&mut self.aside);
-        let last = if self.gathered.len == 0 { Last::Yes } else { Last::No };
-        (len > 0).then_some(Cut { pieces, len, last })
+        if self.declared.is_some() || self.total > CHUNK_PLAIN as u64 {
+            self.gathered.make_room((self.expected() - self.aside).min(most));
+        }
+        let lacking = CHUNK_PLAIN - self.gathered();
+        self.gathered.push(&self.beyond.split_to(lacking.min(self.beyond.len())));
+    }
+
+    /// Hands out what is in memory of the next cut; [`Cutter::put_back`] wants it back.
+    pub(crate) fn set_aside(&mut self) -> Unsealed {
+        self.aside += self.gathered.len();
+        std::mem::take(&mut self.gathered)
+    }
+
+    /// Takes back all that was set `aside`.
+    pub(crate) fn put_back(&mut self, mut aside: Unsealed) {
+        assert_eq!(
+            aside.len(),
+            std::mem::take(&mut self.aside),
+            "I4: other bytes came back than were set aside"
+        );
+        self.gathered.frames().for_each(|frame| aside.push(frame));
+        self.gathered = aside;
+    }
+
+    /// The cut that is whole; `None` behind the end. All but the last have exactly 4 MiB.
+    pub(crate) fn cut(&mut self) -> Option<Cut> {
+        assert_eq!(self.aside, 0, "I4: a chunk lacks what was set aside");
+        let plain = std::mem::take(&mut self.gathered);
+        let last = if self.beyond.is_empty() { Last::Yes } else { Last::No };
+        (!plain.is_empty()).then_some(Cut { plain, last })
     }
 
     fn count(&mut self, n: usize) -> Result<()> {
@@ -114,43 +135,6 @@ impl Cutter {
     }
 }
 
-#[derive(Default)]
-struct Gathered {
-    pieces: Vec<Bytes>,
-    small: BytesMut,
-    len: usize,
-}
-
-impl Gathered {
-    fn push(&mut self, piece: Bytes) {
-        self.len += piece.len();
-        if piece.len() < GATHER {
-            self.small.extend_from_slice(&piece);
-        } else {
-            self.flush();
-            self.pieces.push(piece);
-        }
-    }
-
-    fn flush(&mut self) {
-        if !self.small.is_empty() {
-            self.pieces.push(self.small.split().freeze());
-        }
-    }
-
-    /// Pieces of at most `at` bytes together, their length, and the rest. The rest is within
-    /// the last piece: gathering stops with the piece that passes `at`.
-    fn cut(mut self, at: usize) -> (Vec<Bytes>, usize, Bytes) {
-        self.flush();
-        let over = self.len.saturating_sub(at);
-        let carry = match self.pieces.last_mut() {
-            Some(last) if over > 0 => last.split_off(last.len() - over),
-            _ => Bytes::new(),
-        };
-        (self.pieces, self.len - over, carry)
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -164,31 +148,35 @@ mod tests {
 
     /// The next cut, with all set aside that is more than `most` bytes.
     async fn next(cutter: &mut Cutter, most: usize) -> Result<Option<Cut>> {
-        let mut aside = Vec::new();
+        let mut aside = Unsealed::default();
         while !cutter.gather(most).await? {
-            aside.extend(cutter.set_aside());
+            cutter.set_aside().frames().for_each(|frame| aside.push(frame));
         }
-        Ok(cutter.cut(aside))
+        cutter.put_back(aside);
+        Ok(cutter.cut())
     }
 
     async fn cut_all(mut cutter: Cutter, most: usize) -> Result<Vec<(Vec<u8>, Last)>> {
         let mut out = Vec::new();
         while let Some(cut) = next(&mut cutter, most).await? {
-            assert_eq!(cut.len, cut.pieces.iter().map(Bytes::len).sum::<usize>());
-            out.push((cut.pieces.concat(), cut.last));
+            let bytes = cut.plain.frames().collect::<Vec<_>>().concat();
+            assert_eq!(cut.plain.len(), bytes.len());
+            out.push((bytes, cut.last));
         }
         Ok(out)
     }
 
     fn check(pieces: Vec<Bytes>) {
-        check_with(pieces.clone(), CHUNK_PLAIN);
-        check_with(pieces.clone(), 64 << 10);
-        check_with(pieces, 0);
+        let declared = Some(pieces.iter().map(|piece| piece.len() as u64).sum());
+        for most in [CHUNK_PLAIN, 64 << 10, 0] {
+            check_with(pieces.clone(), declared, most);
+        }
+        check_with(pieces, None, CHUNK_PLAIN);
     }
 
-    fn check_with(pieces: Vec<Bytes>, most: usize) {
+    fn check_with(pieces: Vec<Bytes>, declared: Option<u64>, most: usize) {
         let whole = pieces.concat();
-        let cutter = Cutter::new(body(pieces), Some(whole.len() as u64), u64::MAX);
+        let cutter = Cutter::new(body(pieces), declared, u64::MAX);
         let cuts = futures::executor::block_on(cut_all(cutter, most)).expect("a whole body");
         assert_eq!(cuts.iter().flat_map(|(bytes, _)| bytes.clone()).collect::<Vec<u8>>(), whole);
         for (i, (bytes, last)) in cuts.iter().enumerate() {
@@ -218,6 +206,14 @@ mod tests {
         fn any_mix_of_pieces_comes_back_whole(sizes in proptest::collection::vec(prop_oneof![0_usize..40, 15_000_usize..20_000, 0_usize..9_000_000], 0..5)) {
             check(sizes.into_iter().map(|n| Bytes::from(vec![7; n])).collect());
         }
+    }
+
+    #[test]
+    fn i7_what_is_gathered_holds_no_buffer_of_the_connection() {
+        let buffer = Bytes::from(vec![7; 256 << 10]);
+        let mut cutter = Cutter::new(body(vec![buffer.slice(..20_000)]), None, u64::MAX);
+        assert!(futures::executor::block_on(cutter.gather(CHUNK_PLAIN)).expect("a whole body"));
+        assert!(buffer.is_unique());
     }
 
     #[test]

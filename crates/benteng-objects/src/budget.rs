@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use benteng_host::{Clock, timeout};
+use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{Error, Result};
@@ -24,6 +25,22 @@ impl Permit {
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         let rest = self.0.num_permits().saturating_sub(bytes);
         drop(self.0.split(rest));
+    }
+
+    /// The same `bytes`; this is given back with the last of them, whoever has them by then.
+    pub(crate) fn tied_to(self, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(Counted { bytes, _room: self })
+    }
+}
+
+struct Counted {
+    bytes: Bytes,
+    _room: Permit,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

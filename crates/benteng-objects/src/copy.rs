@@ -17,9 +17,11 @@ use benteng_meta::ids::*;
 use benteng_rpc::{Lane, Reply, Request, Rpc};
 use bytes::Bytes;
 
+use crate::backlog::Backlog;
 use crate::compare::Digest;
 use crate::disk::Disk;
 use crate::fence;
+use crate::limits::Limits;
 use crate::wire::{self, Members, Report, Vitals, method, refused};
 
 /// A node that refused a chunk for want of room is not asked again for so long, unless it is needed.
@@ -80,6 +82,7 @@ pub(crate) enum CopyError {
 pub(crate) struct Copies {
     me: NodeId,
     disk: Disk,
+    backlog: Arc<Backlog>,
     rpc: Arc<Rpc>,
     group: Group,
     /// Recovery epoch as this node knows it (S7).
@@ -88,7 +91,7 @@ pub(crate) struct Copies {
     full: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
     /// When each node last kept a chunk of this one's, or sent it bytes of one: both wait in one queue.
     served: Arc<Mutex<BTreeMap<NodeId, Mono>>>,
-    /// As [`Limits::queued_max`](crate::Limits::queued_max).
+    /// As [`Limits::queued_max`].
     queued_max: Duration,
     clock: Arc<dyn Clock>,
 }
@@ -101,18 +104,19 @@ impl Copies {
         rpc: Arc<Rpc>,
         group: Group,
         clock: Arc<dyn Clock>,
-        queued_max: Duration,
+        limits: &Limits,
     ) -> Copies {
         let epoch = Arc::new(AtomicU64::new(group.epoch()));
         Copies {
             me,
             disk,
+            backlog: Arc::new(Backlog::new(limits.backlog_bytes, limits.queued_max)),
             rpc,
             group,
             epoch,
             full: Arc::default(),
             served: Arc::default(),
-            queued_max,
+            queued_max: limits.queued_max,
             clock,
         }
     }
@@ -140,8 +144,21 @@ impl Copies {
         !refused && self.up(node)
     }
 
-    /// Keeps a copy on `node`; returns on which disks it is durable.
-    pub(crate) async fn put(&self, node: NodeId, chunk: Chunk) -> Result<StoreId, CopyError> {
+    /// Keeps a gateway's chunk on this node; returns on which disks it is durable.
+    pub(crate) async fn keep_here(&self, chunk: Chunk) -> Result<StoreId, CopyError> {
+        fence::may_write(&self.group, chunk.origin)?;
+        self.disk.append(self.backlog.admit(chunk)?).await?;
+        Ok(self.disk.id())
+    }
+
+    /// Keeps a copy on `node`, as one of so many `gateways` that write to it; returns on which disks it is durable.
+    pub(crate) async fn put(
+        &self,
+        node: NodeId,
+        gateways: usize,
+        chunk: Chunk,
+    ) -> Result<StoreId, CopyError> {
+        let _turn = self.backlog.turn(&*self.clock, node, gateways, &chunk).await?;
         let done = self.put_on(node, chunk).await;
         let mut full = self.full.lock().unwrap_or_else(PoisonError::into_inner);
         match &done {
@@ -172,9 +189,7 @@ impl Copies {
 
     async fn put_on(&self, node: NodeId, chunk: Chunk) -> Result<StoreId, CopyError> {
         if node == self.me {
-            fence::may_write(&self.group, chunk.origin)?;
-            self.disk.append(chunk).await?;
-            return Ok(self.disk.id());
+            return self.keep_here(chunk).await;
         }
         let (id, origin, frame_bytes) = (chunk.id, chunk.origin, chunk.frame_bytes);
         let put = wire::Put { id, origin, frame_bytes, frame_crcs: chunk.frame_crcs };

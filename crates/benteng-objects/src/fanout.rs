@@ -44,7 +44,8 @@ pub(crate) async fn fan_out(core: &Core, chunk: &Chunk, mut durable: Durable) ->
         let lacking = wanted.iter().copied().filter(|node| !durable.contains_key(node));
         let takes = |node: &NodeId| core.copies.takes(*node) && core.slow_writers.admit(*node, clock.now());
         let (mut asked, mut reserve): (Vec<NodeId>, Vec<NodeId>) = lacking.partition(takes);
-        let put = |node| async move { (node, core.copies.put(node, chunk.clone()).await) };
+        let gateways = layout.nodes.len();
+        let put = |node| async move { (node, core.copies.put(node, gateways, chunk.clone()).await) };
         let mut pending: FuturesUnordered<_> = asked.iter().copied().map(put).collect();
         let (mut hedged_at, mut overdue) = (None, false);
         loop {

@@ -14,6 +14,7 @@ mod admit; // lets a chunk of a body into memory
 mod ahead; // pieces of a read before they are asked for
 mod api; // what a request says and what it gets
 mod authentic; // whether a copy is what its writer sealed
+mod backlog; // how many chunks may wait for a holder's disk
 mod body; // cuts a request body into chunks
 mod bucket; // buckets, listings
 mod budget; // admission by bytes

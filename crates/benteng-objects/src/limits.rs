@@ -5,8 +5,11 @@ use std::time::Duration;
 /// Bounds of one node's object layer.
 #[derive(Clone, Debug)]
 pub struct Limits {
-    /// Bytes of bodies on their way in, plain and sealed together.
+    /// Bytes of bodies on their way in.
     pub write_bytes: usize,
+    /// Bytes of chunks that wait for this node's disk, whichever gateway has sent them. A gateway reckons with as many on
+    /// the other nodes.
+    pub backlog_bytes: usize,
     /// Bytes of bodies read ahead of their readers; and as many again in whole pieces that wait for clients.
     pub read_bytes: usize,
     /// How long a request waits for room among those bytes before it answers `Unavailable`.
@@ -74,6 +77,7 @@ impl Limits {
         let chunk = 2 * benteng_keys::CHUNK_CIPHER_MAX;
         self.inline = self.inline.min(Limits::INLINE_MAX);
         self.write_bytes = self.write_bytes.clamp(chunk, 1 << 30);
+        self.backlog_bytes = self.backlog_bytes.clamp(benteng_keys::FRAME_CIPHER, 1 << 30);
         self.read_bytes = self.read_bytes.clamp(chunk, 1 << 30);
         self.listings = self.listings.clamp(1, 1024);
         self.orphans = self.orphans.max(1);
@@ -84,8 +88,9 @@ impl Limits {
 impl Default for Limits {
     fn default() -> Limits {
         Limits {
-            write_bytes: 128 << 20,
-            read_bytes: 64 << 20,
+            write_bytes: 64 << 20,
+            backlog_bytes: 64 << 20,
+            read_bytes: 32 << 20,
             admission: Duration::from_secs(5),
             inline: 8 << 10,
             body_max: 5 << 30,

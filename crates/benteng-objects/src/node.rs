@@ -195,14 +195,8 @@ impl Node {
         router.set(services.clone());
 
         let limits = limits.clamped();
-        let copies = Copies::new(
-            me,
-            Disk(store.clone()),
-            rpc.clone(),
-            group.clone(),
-            host.clock.clone(),
-            limits.queued_max,
-        );
+        let copies =
+            Copies::new(me, Disk(store.clone()), rpc.clone(), group.clone(), host.clock.clone(), &limits);
         let core = Arc::new(Core {
             blob_ids: Neighbours::default(),
             me,

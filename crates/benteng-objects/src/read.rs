@@ -37,18 +37,6 @@ pub(crate) enum Consumer {
     Client,
 }
 
-/// A piece that is with a client.
-struct Counted {
-    plain: Bytes,
-    _share: Permit,
-}
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.plain
-    }
-}
-
 /// A read under way. It holds its floor until it is dropped (O5).
 pub(crate) struct Reading {
     core: Arc<Core>,
@@ -175,7 +163,7 @@ impl Reading {
         Box::pin(async move {
             let plain = fetch(&core, reader, &want).await?;
             let plain = match share {
-                Some(share) => Bytes::from_owner(Counted { plain, _share: share }),
+                Some(share) => share.tied_to(plain),
                 None => plain,
             };
             Ok((plain, permit))

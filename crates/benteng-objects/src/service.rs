@@ -65,7 +65,8 @@ impl Service for StoreService {
                 let why = format!("recovery epoch {} is not this site's {epoch} (S7)", request.epoch);
                 return Err(Refusal::new(refused::EPOCH, why));
             }
-            if method::is_inquiry(request.method) {
+            // Chunks are bounded by the backlog; waiting here they would not be counted.
+            if method::is_inquiry(request.method) || request.method == method::PUT {
                 return answer(&core, from, request).await.map(Reply::ok);
             }
             let _place =
@@ -94,10 +95,9 @@ async fn answer(core: &Core, from: NodeId, request: Request) -> Result<Vec<Bytes
             if put.origin.node != from {
                 return Err(bad(format!("node {from} writes as node {}", put.origin.node)));
             }
-            fence::may_write(&core.group, put.origin)?;
             let wire::Put { id, origin, frame_bytes, frame_crcs } = put;
-            disk.append(Chunk { id, origin, frame_bytes, frame_crcs, bytes }).await?;
-            Ok(vec![codec::encode(&wire::PutAnswer { store: disk.id() })])
+            let store = core.copies.keep_here(Chunk { id, origin, frame_bytes, frame_crcs, bytes }).await?;
+            Ok(vec![codec::encode(&wire::PutAnswer { store })])
         }
         method::READ => {
             let read: wire::Read = decode(&request.parts)?;

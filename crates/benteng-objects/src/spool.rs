@@ -6,9 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use benteng_host::{File, Host, Open, compute, random_array};
-use benteng_keys::{Dek, Last, Opener, Sealer};
+use benteng_keys::{Dek, Last, Opener, Sealer, Unsealed};
 use benteng_meta::ids::{Attempt, PartNumber};
-use bytes::Bytes;
 use tokio::sync::OnceCell;
 
 use crate::{Error, Result};
@@ -71,19 +70,19 @@ struct Block {
 }
 
 impl Spool {
-    /// Adds `pieces`, 4 MiB at most, as one block. Returns the spool, which a failed or cancelled call loses: a block's
+    /// Adds `bytes` as one block. Returns the spool, which a failed or cancelled call loses: a block's
     /// key is used once (K1).
     ///
     /// Errors: `Unavailable`.
-    pub(crate) async fn append(mut self, pieces: Vec<Bytes>) -> Result<Spool> {
-        let plain: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+    pub(crate) async fn append(mut self, bytes: Unsealed) -> Result<Spool> {
+        let plain = bytes.len() as u64;
         if plain == 0 {
             return Ok(self);
         }
         let number = Attempt(self.blocks.len() as u64);
         let mut sealer =
             Sealer::new(self.dek.part_key(PART, number, &self.salt), self.dek.blob(), PART, number);
-        let seal = move || sealer.seal_chunk(pieces, Last::Yes).into_bytes();
+        let seal = move || sealer.seal_chunk(bytes, Last::Yes).into_bytes();
         let sealed = compute(&*self.host.tasks, "seal for the spool", seal).await.map_err(failed)?;
         let block = Block { offset: self.end, plain, sealed: sealed.len() };
         self.file.write_at(block.offset, vec![sealed]).await.map_err(failed)?;
@@ -93,11 +92,12 @@ impl Spool {
         Ok(self)
     }
 
-    /// All that was added, a piece for each block.
+    /// All that was added, with room for `total` bytes.
     ///
     /// Errors: `Unavailable`, also if the disk gives other bytes than it was given (I4).
-    pub(crate) async fn take_back(self) -> Result<Vec<Bytes>> {
-        let mut pieces = Vec::with_capacity(self.blocks.len());
+    pub(crate) async fn take_back(self, total: usize) -> Result<Unsealed> {
+        let mut plain = Unsealed::default();
+        plain.make_room(total);
         for (block, number) in self.blocks.iter().zip((0..).map(Attempt)) {
             let key = self.dek.part_key(PART, number, &self.salt);
             let opener = Opener::new(key, self.dek.blob(), PART, number, block.plain);
@@ -108,9 +108,9 @@ impl Spool {
             }
             let open = move || opener.open_frames(0, 0, sealed);
             let opened = compute(&*self.host.tasks, "open from the spool", open).await.map_err(failed)?;
-            pieces.push(opened.map_err(failed)?);
+            plain.push(&opened.map_err(failed)?);
         }
-        Ok(pieces)
+        Ok(plain)
     }
 }
 
@@ -135,7 +135,7 @@ mod tests {
         let mut spool = spools.open(&host, &dek).await.expect("a spool");
         let blocks = [vec![TEXT.to_vec()], vec![], vec![TEXT.repeat(7000), b"akhir".to_vec()]];
         for block in &blocks {
-            spool = spool.append(block.iter().cloned().map(Bytes::from).collect()).await.expect("written");
+            spool = spool.append(block.iter().collect()).await.expect("written");
         }
         (spool, blocks.concat().concat())
     }
@@ -148,7 +148,10 @@ mod tests {
         assert!(disk.list(dir.path()).await.expect("listed").is_empty());
         let stored = spool.file.read_at(0, 1 << 20).await.expect("read");
         assert!(stored.len() > plain.len() && !stored.windows(7).any(|seen| seen == &TEXT[..7]));
-        assert_eq!(spool.take_back().await.expect("whole").concat(), plain);
+        assert_eq!(
+            spool.take_back(plain.len()).await.expect("whole").frames().collect::<Vec<_>>().concat(),
+            plain
+        );
     }
 
     #[tokio::test]
@@ -158,10 +161,10 @@ mod tests {
         let (changed, _) = filled(&spools).await;
         let byte = changed.file.read_at(100_000, 1).await.expect("read")[0];
         changed.file.write_at(100_000, vec![vec![byte ^ 1].into()]).await.expect("written");
-        assert!(matches!(changed.take_back().await, Err(Error::Unavailable { .. })));
+        assert!(matches!(changed.take_back(0).await, Err(Error::Unavailable { .. })));
 
         let (cut, _) = filled(&spools).await;
         cut.file.set_len(cut.blocks[1].offset + FRAME_CIPHER as u64).await.expect("cut behind a frame");
-        assert!(matches!(cut.take_back().await, Err(Error::Unavailable { .. })));
+        assert!(matches!(cut.take_back(0).await, Err(Error::Unavailable { .. })));
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use benteng_host::{Fut, compute, random_array, random_u64};
-use benteng_keys::{Dek, Last, Sealer};
+use benteng_keys::{Dek, FRAME_PLAIN, Last, Sealer};
 use benteng_meta::ids::*;
 use benteng_meta::{Checksum, ChecksumKind};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use crate::core::Core;
 use crate::digest::{Digests, compare, kind_name};
 use crate::fanout::{Durable, fan_out};
 use crate::leftovers::Attempting;
-use crate::{BodyIn, Error, Result, SentChecksum, admit};
+use crate::{BodyIn, Error, Limits, Result, SentChecksum, admit};
 
 /// Hashing and sealing of more than this leaves the runtime's threads.
 const OFFLOAD: usize = 64 << 10;
@@ -131,9 +131,9 @@ pub(crate) async fn store_body(core: &Arc<Core>, place: &Place<'_>, incoming: In
     };
     let (permit, first) = writer.cut().await?;
     let whole = first.as_ref().is_none_or(|cut| cut.last == Last::Yes);
-    let len = first.as_ref().map_or(0, |cut| cut.len);
+    let len = first.as_ref().map_or(0, |cut| cut.plain.len());
     if whole && place.inline.is_some_and(|limit| len <= limit) {
-        return writer.inline(first, expected);
+        return writer.inline(first.as_ref(), expected);
     }
     writer.chunks(place, permit, first, expected).await
 }
@@ -201,17 +201,14 @@ impl Writer<'_> {
         Ok((md5, checksum))
     }
 
-    fn inline(mut self, cut: Option<Cut>, expected: Expected) -> Result<Stored> {
-        let pieces = cut.map_or_else(Vec::new, |cut| cut.pieces);
-        let plain: Bytes = match <[Bytes; 1]>::try_from(pieces) {
-            Ok([one]) => one,
-            Err(pieces) => pieces.concat().into(),
-        };
+    fn inline(mut self, cut: Option<&Cut>, expected: Expected) -> Result<Stored> {
+        const { assert!(Limits::INLINE_MAX <= FRAME_PLAIN) };
+        let plain = cut.and_then(|cut| cut.plain.frames().next()).unwrap_or_default();
         if let Some(digests) = &mut self.digests {
-            digests.update(&plain);
+            digests.update(plain);
         }
         let (md5, checksum) = self.finish(expected)?;
-        let bytes = StoredBytes::Inline(self.dek.seal_inline(&plain));
+        let bytes = StoredBytes::Inline(self.dek.seal_inline(plain));
         Ok(Stored { size: self.cutter.total(), md5, checksum, bytes })
     }
 
@@ -271,12 +268,13 @@ impl Writer<'_> {
         mut permit: Permit,
         cut: Cut,
     ) -> Result<Ready> {
-        let Cut { pieces, len, last } = cut;
+        let Cut { plain, last } = cut;
+        let len = plain.len();
         let (mut digests, mut seals) =
             (self.digests.take().ok_or_else(lost)?, sealer.take().ok_or_else(lost)?);
         let work = move || {
-            pieces.iter().for_each(|piece| digests.update(piece));
-            let sealed = seals.seal_chunk(pieces, last);
+            plain.frames().for_each(|frame| digests.update(frame));
+            let sealed = seals.seal_chunk(plain, last);
             (digests, seals, sealed)
         };
         let (digests, seals, sealed) = if len > OFFLOAD {

@@ -3,8 +3,10 @@
 
 use benteng_meta::ids::SiteId;
 use bytes::BytesMut;
+use futures::FutureExt;
 use rustls_pki_types::CertificateDer;
 
+use crate::incoming::Incoming;
 use crate::message::Lane;
 use crate::rpc::{PREFACE, preface, read_preface};
 use crate::wire::{FRAME_MAX, HEADER, Message, Outgoing, decode, frame};
@@ -19,18 +21,20 @@ pub fn frames(bytes: &[u8]) {
 
 /// All frames of `bytes`, given `step` bytes at a time, and whether what followed is garbage.
 fn read(bytes: &[u8], step: usize) -> (Vec<(u64, Message)>, bool) {
-    let mut buffer = BytesMut::new();
+    let (mut incoming, mut rest) = (Incoming::new(), bytes);
     let mut got = Vec::new();
-    for piece in bytes.chunks(step.max(1)) {
-        buffer.extend_from_slice(piece);
+    while !rest.is_empty() {
+        let read = incoming.read(&mut &rest[..step.min(rest.len())]).now_or_never();
+        let Some(Ok(n @ 1..)) = read else { panic!("no room was made for a read") };
+        rest = &rest[n..];
         loop {
-            match decode(&mut buffer) {
+            match incoming.take() {
                 Ok(Some(message)) => got.push(message),
                 Ok(None) => break,
                 Err(_) => return (got, true),
             }
         }
-        assert!(buffer.capacity() <= bytes.len() + FRAME_MAX + HEADER, "I7: room beyond one frame");
+        assert!(incoming.room() <= bytes.len() + FRAME_MAX + HEADER, "I7: room beyond one frame");
     }
     (got, false)
 }

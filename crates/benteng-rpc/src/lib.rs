@@ -16,6 +16,7 @@ mod counters; // what the transport counts
 mod error; // what can go wrong, and whether the peer may have acted
 #[cfg(debug_assertions)]
 pub mod fuzz; // what parsers must bear; none in a release build
+mod incoming; // bytes of a connection until they are frames
 mod limits; // every bound and time-out in one place
 mod link; // one connection: queue, pending calls, streams; its reader and writer
 mod message; // lanes, requests, replies, the service behind them

@@ -234,36 +234,35 @@ impl Outgoing {
     }
 }
 
-/// Takes the next frame off the front of `buffer`; `None` until it is whole, with room made for it.
+/// Takes the next frame off the front of `buffer`; `None` until it is whole.
 pub(crate) fn decode(buffer: &mut BytesMut) -> std::result::Result<Option<(u64, Message)>, Garbage> {
-    let Some(header) = buffer.first_chunk::<HEADER>().copied() else {
-        return Ok(None);
-    };
-    let mut fields = &header[..];
-    let len = usize::try_from(fields.get_u32()).map_err(|_| Garbage("frame too long"))?;
-    let crc = fields.get_u32();
-    let kind = fields.get_u8();
-    if header[9..12] != [0; 3] || !(1..=9).contains(&kind) {
+    match frame_len(buffer)? {
+        Some(len) if len <= buffer.len() => decode_whole(buffer.split_to(len).freeze()).map(Some),
+        _ => Ok(None),
+    }
+}
+
+/// Bytes of the frame that `bytes` begin with, its header included; `None` until that is there.
+pub(crate) fn frame_len(bytes: &[u8]) -> std::result::Result<Option<usize>, Garbage> {
+    let Some(header) = bytes.first_chunk::<HEADER>() else { return Ok(None) };
+    if header[9..12] != [0; 3] || !(1..=9).contains(&header[8]) {
         return Err(Garbage("unknown kind of frame"));
     }
-    fields.advance(3);
-    let id = fields.get_u64();
-    if len > FRAME_MAX {
-        return Err(Garbage("frame too long"));
+    match usize::try_from((&header[..]).get_u32()) {
+        Ok(len) if len <= FRAME_MAX => Ok(Some(HEADER + len)),
+        _ => Err(Garbage("frame too long")),
     }
-    let missing = (HEADER + len).saturating_sub(buffer.len());
-    if missing > 0 {
-        // One reservation for the whole frame, so that a chunk arrives in one piece of memory.
-        buffer.reserve(missing);
-        return Ok(None);
-    }
-    let mut frame = buffer.split_to(HEADER + len).freeze();
+}
+
+/// Id and content of a frame that is as long as [`frame_len`] says.
+pub(crate) fn decode_whole(mut frame: Bytes) -> std::result::Result<(u64, Message), Garbage> {
+    let header = *frame.first_chunk::<HEADER>().ok_or(Garbage("header"))?;
+    let (crc, kind, id) = ((&header[4..]).get_u32(), header[8], (&header[12..]).get_u64());
     frame.advance(HEADER);
     if checksum(&header, &[&frame]) != crc {
         return Err(Garbage("checksum"));
     }
-    let message = decode_body(kind, frame).ok_or(Garbage("body"))?;
-    Ok(Some((id, message)))
+    Ok((id, decode_body(kind, frame).ok_or(Garbage("body"))?))
 }
 
 fn decode_body(kind: u8, mut body: Bytes) -> Option<Message> {

@@ -24,7 +24,7 @@ use crate::names::Hosts;
 use crate::service::Operations;
 
 /// Buffer of one connection for heads and for what is read ahead of a body.
-const BUFFER_BYTES: usize = 256 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 /// A new socket is tried again after this when the machine has no descriptors left.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A client that is still taking the last bytes of an answer has this long when its seat is needed.

@@ -54,6 +54,8 @@ pub(crate) struct Plan {
     pub(crate) scrub: Duration,
     /// After which a floor that is not renewed is voided (O5).
     pub(crate) floor_void: Duration,
+    /// Bytes of chunks that may wait for a node's disk.
+    pub(crate) backlog_bytes: usize,
 }
 
 /// What becomes of the site's nodes beside their faults.
@@ -132,6 +134,7 @@ impl Plan {
             rot,
             scrub,
             floor_void: Duration::from_secs(600),
+            backlog_bytes: 64 << 20,
         }
     }
 
@@ -162,6 +165,7 @@ impl Plan {
             rot: None,
             scrub: Duration::from_secs(14 * 24 * 3600),
             floor_void: Duration::from_secs(600),
+            backlog_bytes: 64 << 20,
         }
     }
 }

@@ -65,6 +65,7 @@ pub const PROBES: &[&str] = &[
 
 /// Those that need more in one order than chance gives: scripted scenarios must have reached them.
 pub const SCRIPTED_PROBES: &[&str] = &[
+    "backlog_full",
     "bucket_about_to_be_deleted",
     "chunk_gone",
     "chunk_read_follows_cleaning",

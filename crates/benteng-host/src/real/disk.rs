@@ -4,7 +4,6 @@
 //! runs to its end all the same: after cancelling a write the range is undefined.
 
 mod direct; // large pieces, past the page cache
-mod pages; // memory that is lent to readers
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};

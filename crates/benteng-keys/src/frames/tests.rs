@@ -9,6 +9,7 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::*;
+use crate::FRAME_PLAIN;
 use crate::secret::SecretBytes32;
 use crate::wrap::{BucketKey, Dek};
 
@@ -41,7 +42,9 @@ fn seal_as(body: &Bytes, part: PartNumber, attempt: Attempt, salt: &[u8; 32]) ->
     let mut sealer = Sealer::new(dek().part_key(part, attempt, salt), blob(), part, attempt);
     let chunks: Vec<_> = body.chunks(CHUNK_PLAIN).map(|chunk| body.slice_ref(chunk)).collect();
     let count = chunks.len();
-    let seal = |(i, chunk)| sealer.seal_chunk([chunk], if i + 1 == count { Last::Yes } else { Last::No });
+    let seal = |(i, chunk)| {
+        sealer.seal_chunk(Unsealed::from_iter([chunk]), if i + 1 == count { Last::Yes } else { Last::No })
+    };
     chunks.into_iter().enumerate().map(seal).collect()
 }
 
@@ -91,7 +94,8 @@ proptest! {
         let mut cuts = cuts;
         cuts.extend([0, 200_000]);
         cuts.sort_unstable();
-        let pieces: Vec<_> = cuts.windows(2).map(|w| body.slice(w[0].min(200_000)..w[1].min(200_000))).collect();
+        let mut pieces = Unsealed::default();
+        cuts.windows(2).for_each(|w| pieces.push(&body[w[0]..w[1]]));
         let mut sealer = Sealer::new(dek().part_key(PART, ATTEMPT, &SALT), blob(), PART, ATTEMPT);
         let (cut, whole) = (sealer.seal_chunk(pieces, Last::Yes), seal(&body).remove(0));
         prop_assert_eq!(cut.bytes(), whole.bytes());
@@ -200,14 +204,15 @@ fn k2_the_frame_counter_never_restarts_at_a_chunk() {
 #[should_panic(expected = "K2")]
 fn k2_nothing_is_sealed_behind_the_last_chunk() {
     let mut sealer = Sealer::new(dek().part_key(PART, ATTEMPT, &SALT), blob(), PART, ATTEMPT);
-    sealer.seal_chunk([plain(1)], Last::Yes);
-    sealer.seal_chunk([plain(1)], Last::Yes);
+    sealer.seal_chunk(Unsealed::from_iter([plain(1)]), Last::Yes);
+    sealer.seal_chunk(Unsealed::from_iter([plain(1)]), Last::Yes);
 }
 
 #[test]
 #[should_panic(expected = "K2")]
 fn k2_a_short_chunk_ends_its_part() {
-    Sealer::new(dek().part_key(PART, ATTEMPT, &SALT), blob(), PART, ATTEMPT).seal_chunk([plain(5)], Last::No);
+    Sealer::new(dek().part_key(PART, ATTEMPT, &SALT), blob(), PART, ATTEMPT)
+        .seal_chunk(Unsealed::from_iter([plain(5)]), Last::No);
 }
 
 #[test]
@@ -225,4 +230,14 @@ fn fresh_salts_keep_attempts_of_equal_number_apart() {
     let body = plain(100);
     let sealed = |salt| seal_as(&body, PART, ATTEMPT, &salt).remove(0).into_bytes();
     assert_ne!(sealed(benteng_host::random_array(&random)), sealed(benteng_host::random_array(&random)));
+}
+
+#[test]
+fn i5_nothing_of_an_upload_that_broke_off_is_in_the_next_chunk() {
+    drop(Unsealed::from_iter([vec![b'x'; CHUNK_PLAIN]]));
+    let (body, mut next) = (plain(FRAME_PLAIN + 5), Unsealed::default());
+    next.make_room(CHUNK_PLAIN);
+    next.push(&body);
+    let mut sealer = Sealer::new(dek().part_key(PART, ATTEMPT, &SALT), blob(), PART, ATTEMPT);
+    assert!(sealer.seal_chunk(next, Last::Yes).bytes() == seal(&body)[0].bytes());
 }

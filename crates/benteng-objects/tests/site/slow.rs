@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 
 use crate::harness::*;
 
-/// A node has memory for the chunks of 32.
+/// A node has memory for the chunks of 16.
 const SLOW: usize = 40;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -5,16 +5,12 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use benteng_host::{Fut, Stream, sleep};
-use bytes::BytesMut;
-use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use tokio::io::{AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use super::Link;
-use crate::wire::{Message, Outgoing, decode};
+use crate::incoming::Incoming;
+use crate::wire::{Message, Outgoing};
 
-/// Room made for each read.
-const READ_ROOM: usize = 64 << 10;
-/// Less spare room than this makes for small reads; less content than this is cheap to move.
-const SMALL: usize = 4 << 10;
 /// A batch of frames is encoded up to about this many bytes before it is written.
 const BATCH: usize = 1 << 20;
 const SLICES: usize = 64;
@@ -23,14 +19,14 @@ const SLICES: usize = 64;
 pub(crate) struct Reader {
     link: Arc<Link>,
     half: ReadHalf<Box<dyn Stream>>,
-    buffer: BytesMut,
+    incoming: Incoming,
     alarm: Fut<()>,
 }
 
 impl Reader {
     pub(crate) fn new(link: Arc<Link>, half: ReadHalf<Box<dyn Stream>>) -> Reader {
         let alarm = sleep(&*link.clock, link.tick_every());
-        Reader { link, half, buffer: BytesMut::with_capacity(READ_ROOM), alarm }
+        Reader { link, half, incoming: Incoming::new(), alarm }
     }
 
     /// The next request or stream opening; everything else is dealt with on the way.
@@ -39,7 +35,7 @@ impl Reader {
     /// Cancellation: nothing is lost.
     pub(crate) async fn next(&mut self) -> Option<(u64, Message)> {
         loop {
-            let taken = match decode(&mut self.buffer) {
+            let taken = match self.incoming.take() {
                 Ok(Some((id, message))) => {
                     self.link.receive(id, message).map(|m| m.map(|message| (id, message)))
                 }
@@ -69,19 +65,13 @@ impl Reader {
 
     /// Reads more bytes; false when the link is closed.
     async fn fill(&mut self) -> bool {
-        let spare = self.buffer.capacity() - self.buffer.len();
-        // While handed-out parts share the old memory this allocates anew. Not while a large
-        // frame is nearly complete: `decode` has made its room, and moving it is dear.
-        if spare == 0 || (spare < SMALL && self.buffer.len() < SMALL) {
-            self.buffer.reserve(READ_ROOM);
-        }
         let link = self.link.clone();
         let mut closed = pin!(link.closed());
         loop {
             tokio::select! {
                 biased;
                 () = &mut closed => return false,
-                read = self.half.read_buf(&mut self.buffer) => match read {
+                read = self.incoming.read(&mut self.half) => match read {
                     Ok(0) => {
                         link.close("the peer closed it");
                         return false;
@@ -97,7 +87,7 @@ impl Reader {
                     }
                 },
                 () = &mut self.alarm => {
-                    link.tick(!self.buffer.is_empty());
+                    link.tick(self.incoming.is_amid_frame());
                     self.alarm = sleep(&*link.clock, link.tick_every());
                 }
             }

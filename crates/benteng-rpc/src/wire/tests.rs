@@ -148,9 +148,10 @@ fn i7_a_frame_too_long_is_refused_before_room_is_made_for_it() {
     let mut header = [0; HEADER];
     header[..4].copy_from_slice(&u32::try_from(FRAME_MAX + 1).unwrap().to_be_bytes());
     header[8] = 1;
-    let mut buffer = BytesMut::from(&header[..]);
-    assert_eq!(decode(&mut buffer), Err(Garbage("frame too long")));
-    assert!(buffer.capacity() < 4096);
+    let mut incoming = crate::incoming::Incoming::new();
+    futures::executor::block_on(incoming.read(&mut &header[..])).unwrap();
+    assert_eq!(incoming.take(), Err(Garbage("frame too long")));
+    assert_eq!(incoming.room(), 0);
 }
 
 #[test]

@@ -313,7 +313,9 @@ impl File for SimFile {
             let n: u64 = parts.iter().map(|part| part.len() as u64).sum();
             // A killed write has done any first part of its bytes.
             let most = if whole { u64::MAX } else { below(&mut state.rng, n.saturating_add(1)) };
-            state.image.write(inode, offset, &parts, most)
+            // As a real one it lets go of the writer's memory, which may be counted in a budget until then.
+            let copies: Vec<Bytes> = parts.iter().map(|part| Bytes::copy_from_slice(part)).collect();
+            state.image.write(inode, offset, &copies, most)
         })
     }
 

@@ -1,4 +1,4 @@
-//! Contents of a file, sparse: the buffers that were written, which cache and device share with the writer.
+//! Contents of a file, sparse: the buffers that were written, which cache and device share.
 
 use std::collections::BTreeMap;
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use benteng_host::planted::Bug;
 
 use super::Scenario;
+use crate::door::{Ask, Say};
 use crate::plan::Plan;
 use crate::site::name;
 use crate::stage::{Played, Stage, broken};
@@ -34,6 +35,10 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i7_a_chunk_outlasts_its_deadline", &[Bug::ArrivingIsLate], a_chunk_outlasts_its_deadline)
         .with(Plan::coarse),
     Scenario::new("i1_small_chunks_heal_together", &[], small_chunks_heal_together).with(Plan::coarse),
+    Scenario::new("i7_gateways_share_a_backlog", &[Bug::HolderFlooded], gateways_share_a_backlog)
+        .with(short_backlog),
+    Scenario::new("i7_what_was_given_up_piles_up", &[Bug::BacklogUnbounded], what_was_given_up_piles_up)
+        .with(short_backlog),
 ];
 
 /// Too large to ride in a command.
@@ -303,6 +308,50 @@ fn small_chunks_heal_together(stage: &mut Stage) -> Played {
     stage.rejoin(one);
     stage.until("no chunk lacks a copy", 10, |stage| chunks_short(stage, leader) == Ok(0))?;
     stage.converges()
+}
+
+/// Of sixteen chunks, as a real one is (decision 0061).
+fn short_backlog() -> Plan {
+    Plan { backlog_bytes: 16 * (BYTES + benteng_keys::TAG), ..Plan::coarse() }
+}
+
+/// Writes all at once, through `gateways` in turn, each at its first try.
+fn write_through(stage: &mut Stage, gateways: &[u64], numbers: Range<u64>) -> Played {
+    let put =
+        |n| Ask::Put { key: format!("banyak-{n}"), value: n, len: BYTES, create: false, tag: None, pause: 0 };
+    let begun = numbers.zip(gateways.iter().cycle()).map(|(n, node)| stage.start(*node, put(n)));
+    for ticket in begun.collect::<Result<Vec<_>, _>>()? {
+        let said = stage.finish(&ticket, 30)?;
+        if !matches!(said, Some(Say::Put(_))) {
+            broken!("a write was told {said:?}");
+        }
+    }
+    Ok(())
+}
+
+/// Four backlogs at once: they wait at their gateways, and no copy is left to repair.
+fn gateways_share_a_backlog(stage: &mut Stage) -> Played {
+    (1..=3).try_for_each(|node| syncs_take(stage, node, 40))?;
+    let lost = |stage: &Stage| stage.count("backlog_full") + stage.count("hedge_won");
+    let before = lost(stage);
+    write_through(stage, &[1, 2, 3], 100..164)?;
+    if lost(stage) > before {
+        broken!("I7: {} copies were refused or given up, though all disks are alike", lost(stage) - before);
+    }
+    stage.converges()
+}
+
+/// A disk stands still, too briefly to count as hung. Its node refuses chunks, no client notices, and the room comes back.
+fn what_was_given_up_piles_up(stage: &mut Stage) -> Played {
+    let (leader, one, other) = stage.followers()?;
+    stage.machine(one)?.disk.stall(Duration::from_secs(4));
+    (0..4).try_for_each(|round| write_through(stage, &[leader, other], 8 * round..8 * round + 8))?;
+    if stage.count("backlog_full") == 0 {
+        broken!("I7: a node whose disk stands still has taken two backlogs into its memory");
+    }
+    stage.ms(5000)?;
+    stage.converges()?;
+    gateways_share_a_backlog(stage)
 }
 
 fn chunks_short(stage: &Stage, node: u64) -> Result<u64, String> {

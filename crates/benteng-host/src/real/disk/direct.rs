@@ -14,8 +14,7 @@ use bytes::Bytes;
 use memmap2::{Advice, MmapMut};
 use nix::fcntl::OFlag;
 
-use super::pages::{PAGE_BYTES, Pages};
-use crate::Buffer;
+use crate::buffer::{Buffer, PAGE_BYTES, Pages};
 
 /// From this length on a read, or a part of a write, is large.
 pub(super) const LARGE: usize = 1 << 20;
@@ -23,6 +22,8 @@ pub(super) const LARGE: usize = 1 << 20;
 const BLOCK: usize = 4096;
 /// A chunk with its header goes in one call; three huge pages.
 const BUFFER_BYTES: usize = 6 << 20;
+/// Pages that are lent to readers; a fast stream holds up to eight.
+const PAGES_MAX: usize = 16;
 /// Reads that are remembered: a GiB at least.
 const RECALLED: usize = 1024;
 /// From this read of a piece on it goes through the page cache. To bring it there costs as much as several reads from a
@@ -30,12 +31,20 @@ const RECALLED: usize = 1024;
 const HOT: u8 = 8;
 
 /// What large reads and writes of one disk share.
-#[derive(Default)]
 pub(in crate::real) struct Direct {
-    /// As many buffers as threads have used at once.
-    idle: Mutex<Vec<MmapMut>>,
+    /// As many buffers as threads have read with at once. Apart from the writers', since a read touches a third of one.
+    of_readers: Mutex<Vec<MmapMut>>,
+    of_writers: Mutex<Vec<MmapMut>>,
+    /// Never written to a file, so what a reader has left in one stays in memory (I5).
     pages: Pages,
     recent: Mutex<Recent>,
+}
+
+impl Default for Direct {
+    fn default() -> Direct {
+        let pages = Pages::new(PAGE_BYTES, PAGES_MAX, PAGES_MAX);
+        Direct { of_readers: Mutex::default(), of_writers: Mutex::default(), pages, recent: Mutex::default() }
+    }
 }
 
 /// Inode and offset of the latest reads, without their bytes, and how often each came.
@@ -131,7 +140,8 @@ impl Direct {
         access: OFlag,
         work: impl FnOnce(&fs::File, &mut [u8]) -> io::Result<T>,
     ) -> Option<io::Result<T>> {
-        let idle = || self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let buffers = if access == OFlag::O_RDONLY { &self.of_readers } else { &self.of_writers };
+        let idle = || buffers.lock().unwrap_or_else(PoisonError::into_inner);
         let file = reopen(file, access).inspect_err(refused).ok()?;
         let used = idle().pop();
         let mut buffer = used.map_or_else(new_buffer, Ok).inspect_err(refused).ok()?;
@@ -190,7 +200,7 @@ fn read_blocks(file: &fs::File, buffer: &mut [u8], offset: u64, n: usize) -> io:
     while out.len() < n {
         let at = offset + out.len() as u64;
         let skip = within_block(at);
-        let end = (skip + n - out.len()).min(buffer.len());
+        let end = (skip + n - out.len()).min(PAGE_BYTES);
         match file.read_at(&mut buffer[..end.next_multiple_of(BLOCK)], at - skip as u64) {
             Ok(read) if read <= skip => break, // The file was cut meanwhile.
             Ok(read) => out.extend_from_slice(&buffer[skip..read.min(end)]),
@@ -219,7 +229,6 @@ mod tests {
     use nix::errno::Errno;
     use proptest::prelude::*;
 
-    use super::super::pages::PAGES_MAX;
     use super::*;
 
     /// At, and beside, the ends of blocks, of a page and of the buffer.
