@@ -80,10 +80,12 @@ LIMITS = "[limits]\nkv_cache_mib = 32\nkv_write_buffer_mib = 32\nrequests_mib = 
 
 
 class Cluster:
-    """A site that is formed node by node. `limits`: that section of the configuration; None: the defaults."""
+    """A site that is formed node by node. `limits`: that section of the configuration; None: the defaults.
+    `tls`: doors speak it on loopback, too, as they do in namespaces."""
 
-    def __init__(self, binary, folder, netns=False, limits=LIMITS):
-        self.limits = limits or ""
+    def __init__(self, binary, folder, netns=False, limits=LIMITS, tls=False):
+        self.limits = (limits or "") + ("[tls]\nloopback = true\n" if tls else "")
+        self.speaks_tls = tls or netns
         self.binary, self.dir, self.ending = binary, folder, threading.Event()
         self.network = Network() if netns else None
         self.processes, self.ports, self.ids, self.env, self.tls = {}, {}, {}, {"AWS_REGION": "us-east-1"}, None
@@ -116,7 +118,7 @@ class Cluster:
             f'[node]\nname = "node-{node}"\ndata_dir = "{self.data_dir(node)}"\nzone = "zone-{node}"\n'
             f'[listen]\n{listen}\n[keys]\nroot_key_file = "{self.key_file(node)}"\n'
             f"{self.limits}[advertise]\nhost = \"{host}\"\n[objects]\nremoval_delay_hours = 0\n")
-        scheme = "https" if self.network else "http"
+        scheme = "https" if self.speaks_tls else "http"
         self.env[f"BENTENG_NODE_{node}_S3_URL"] = f"{scheme}://{host}:{ports['s3']}"
         self.env[f"BENTENG_NODE_{node}_HTTP_URL"] = f"{scheme}://{host}:{ports['http']}"
         return node
@@ -126,7 +128,7 @@ class Cluster:
         node = self.configure()
         told = run(self.binary, "init", "--config", self.dir / f"node-{node}.toml")
         bootstrap = re.search(r"BENTENG_ADMIN_TOKEN=(\S+)", told)[1]
-        if self.network:
+        if self.speaks_tls:
             self.tls = ssl.create_default_context(cafile=str(self.data_dir(node) / "ca.pem"))
         self.start(node)
         self.env["BENTENG_ADMIN_TOKEN"] = bootstrap
@@ -160,7 +162,7 @@ class Cluster:
         return ["ip", "netns", "exec", self.network.names[node]] if self.network else []
 
     def ca(self, node):
-        return ["--ca", str(self.data_dir(node) / "ca.pem")] if self.network else []
+        return ["--ca", str(self.data_dir(node) / "ca.pem")] if self.speaks_tls else []
 
     def launch(self, node):
         """Starts a node's process."""
