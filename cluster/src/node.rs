@@ -242,7 +242,7 @@ fn core_options(
         // A chunk of each of eight gateways at least.
         backlog_bytes: (requests / 3).max(mib(32)),
         read_bytes: requests / 6,
-        listings: Handle::current().metrics().num_workers(),
+        workers: Handle::current().metrics().num_workers(),
         inline: usize::try_from(config.objects.inline_kib).unwrap_or(0) << 10,
         rates: rates(config),
         scrub: Duration::from_secs(u64::from(config.scrub.period_days) * 24 * 3600),

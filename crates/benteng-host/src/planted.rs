@@ -121,6 +121,10 @@ bugs! {
     HolderFlooded = "I7",
     /// A holder keeps any number of chunks in memory that wait for its disk.
     BacklogUnbounded = "I7",
+    /// A small write waits for room behind all large ones that came before it.
+    SmallWaitsBehindLarge = "I7",
+    /// A large upload is refused as soon as a small one, though the queue takes longer.
+    UploadRefusedEarly = "I7",
     /// A peer counts as down, and loses its connection, for a call that only waits for its disk.
     SlowIsDown = "I1",
     /// A new connection is dropped by the call that has spent its time on dialling it.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_host::timeout;
 use benteng_keys::{CHUNK_PLAIN, Dek, FRAME_PLAIN};
 
@@ -10,20 +11,26 @@ use crate::body::{Cut, Cutter};
 use crate::budget::Permit;
 use crate::core::Core;
 use crate::spool::Spool;
+use crate::turns::TURN_BYTES;
 use crate::{Error, Result};
 
-/// A body is slow if it brings less than `BRISK` bytes between two looks: 2 MiB a second.
-const LOOK: Duration = Duration::from_millis(125);
-const BRISK: u64 = 256 << 10;
+/// A body is slow if it takes so long for the bytes of a turn: 2 MiB a second. Its wait for the turn is not its fault.
+const SLOW_AFTER: Duration = Duration::from_millis(125);
 /// What a slow body gathers in memory before that goes to its spool.
 const BLOCK: usize = FRAME_PLAIN;
+/// Room for bodies of one block alone. Large ones give theirs back only when a disk has synced, a second apart under load.
+pub(crate) const SMALL_BYTES: usize = 1 << 20;
 
 /// The next cut of a body for the blob of `dek`, and the room for it.
 ///
 /// Errors: `Body`, `Length`, `TooLarge`; `Unavailable` if there is no room in time. Cancellation: the body is lost.
 pub(crate) async fn next_cut(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Result<(Permit, Option<Cut>)> {
     let share = cutter.expected().max(1);
-    let permit = room(core, cutter.total() > 0, share).await?;
+    let spare = (share <= BLOCK).then(|| core.small_writes.try_take(share)).flatten();
+    let permit = match spare {
+        Some(permit) => permit,
+        None => room(core, cutter.total() > 0, share).await?,
+    };
     if share > BLOCK {
         // Boxed, so that the futures of small writes stay small.
         return Box::pin(gather_large(core, dek, cutter, (share, permit))).await;
@@ -34,7 +41,13 @@ pub(crate) async fn next_cut(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Res
 
 /// Under overload new bodies are refused. To refuse one midway would waste all that it has sent (decision 0055).
 async fn room(core: &Core, begun: bool, share: usize) -> Result<Permit> {
-    let wait = if begun { core.limits.queued_max } else { core.limits.admission };
+    let wait = if begun {
+        core.limits.queued_max
+    } else if share > BLOCK && !planted(Bug::UploadRefusedEarly) {
+        core.limits.upload_admission
+    } else {
+        core.limits.admission
+    };
     core.writes.take_within(&*core.host.clock, share, wait).await
 }
 
@@ -68,13 +81,11 @@ async fn gather_large(
 /// gateway: there the body keeps its room.
 async fn gather_until_in_the_way(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Result<Option<Spool>> {
     loop {
-        let before = cutter.total();
-        if let Ok(whole) = timeout(&*core.host.clock, LOOK, cutter.gather(CHUNK_PLAIN)).await {
-            return whole.map(|_| None);
-        }
-        let slow = cutter.total() - before < BRISK;
-        if slow && core.writes.is_short() && !core.copies.disk().fill().under_reserve {
-            break;
+        match timeout(&*core.host.clock, SLOW_AFTER, cutter.gather_more(TURN_BYTES)).await {
+            Ok(Ok(false)) => core.turns.take(TURN_BYTES).await,
+            Ok(whole) => return whole.map(|_| None),
+            Err(_) if core.writes.is_short() && !core.copies.disk().fill().under_reserve => break,
+            Err(_) => {}
         }
     }
     match core.spools.open(&core.host, dek).await {

@@ -58,8 +58,17 @@ impl Cutter {
     ///
     /// Errors: `Body`, `Length`, `TooLarge`. Cancellation: nothing is lost.
     pub(crate) async fn gather(&mut self, most: usize) -> Result<bool> {
+        self.gather_in(most, most).await
+    }
+
+    /// As [`Cutter::gather`], until `more` bytes have come; they lie where all of the cut will.
+    pub(crate) async fn gather_more(&mut self, more: usize) -> Result<bool> {
+        self.gather_in(CHUNK_PLAIN, self.gathered.len() + more).await
+    }
+
+    async fn gather_in(&mut self, room: usize, most: usize) -> Result<bool> {
         loop {
-            self.take_in(most);
+            self.take_in(room);
             // One byte more than a chunk tells that this one is not the last.
             if self.ended || !self.beyond.is_empty() {
                 return Ok(true);
@@ -79,12 +88,12 @@ impl Cutter {
     }
 
     /// Copies what belongs to the next cut. Kept as it came, a piece would hold all of its connection's buffer.
-    fn take_in(&mut self, most: usize) {
+    fn take_in(&mut self, room: usize) {
         if self.beyond.is_empty() {
             return;
         }
         if self.declared.is_some() || self.total > CHUNK_PLAIN as u64 {
-            self.gathered.make_room((self.expected() - self.aside).min(most));
+            self.gathered.make_room((self.expected() - self.aside).min(room));
         }
         let lacking = CHUNK_PLAIN - self.gathered();
         self.gathered.push(&self.beyond.split_to(lacking.min(self.beyond.len())));

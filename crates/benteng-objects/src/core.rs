@@ -28,6 +28,7 @@ use crate::seats::Seats;
 use crate::spool::Spools;
 use crate::stragglers::Stragglers;
 use crate::strays::Strays;
+use crate::turns::Turns;
 use crate::wire::{Report, Vitals};
 
 /// The object layer of one node.
@@ -47,11 +48,14 @@ pub(crate) struct Core {
     pub(crate) gateway: Gateway,
     pub(crate) floors: Arc<Floors>,
     pub(crate) writes: Budget,
+    /// Beside that, for bodies of a frame at most.
+    pub(crate) small_writes: Budget,
     pub(crate) bulk: Bulk,
     pub(crate) spools: Spools,
     pub(crate) reads: Budget,
     /// Pieces of more than one frame that wait in connections.
     pub(crate) downloads: Budget,
+    pub(crate) turns: Turns,
     pub(crate) listings: Budget,
     pub(crate) limits: Limits,
     /// Those in force; `limits` has the ones of the start.

@@ -14,6 +14,8 @@ pub struct Limits {
     pub read_bytes: usize,
     /// How long a request waits for room among those bytes before it answers `Unavailable`.
     pub admission: Duration,
+    /// The same for a body of more than a frame: its queue is longer, and a refusal wastes what its client has sent.
+    pub upload_admission: Duration,
     /// Bodies up to this many bytes ride in the command (at most [`Limits::INLINE_MAX`]).
     pub inline: usize,
     /// Largest body of one PUT or part, bytes.
@@ -22,9 +24,9 @@ pub struct Limits {
     pub hedge: Duration,
     /// After this, a read may ask one more holder.
     pub read_hedge: Duration,
-    /// Pages of listings that are made at once. Each has a thread of its own meanwhile: more than there are processors to
-    /// spare only take turns.
-    pub listings: usize,
+    /// Threads that run the node's tasks. As many pages of listings are made at once, each on a thread of its own: more
+    /// than there are processors to spare only take turns.
+    pub workers: usize,
     /// How long a chunk's write waits for holders that finish no chunk at all.
     pub copy_deadline: Duration,
     /// How long a chunk of a transfer that was admitted may wait behind others: for room, and again for its holders.
@@ -79,7 +81,7 @@ impl Limits {
         self.write_bytes = self.write_bytes.clamp(chunk, 1 << 30);
         self.backlog_bytes = self.backlog_bytes.clamp(benteng_keys::FRAME_CIPHER, 1 << 30);
         self.read_bytes = self.read_bytes.clamp(chunk, 1 << 30);
-        self.listings = self.listings.clamp(1, 1024);
+        self.workers = self.workers.clamp(1, 1024);
         self.orphans = self.orphans.max(1);
         self
     }
@@ -92,11 +94,12 @@ impl Default for Limits {
             backlog_bytes: 64 << 20,
             read_bytes: 32 << 20,
             admission: Duration::from_secs(5),
+            upload_admission: Duration::from_secs(20),
             inline: 8 << 10,
             body_max: 5 << 30,
             hedge: Duration::from_millis(250),
             read_hedge: Duration::from_millis(500),
-            listings: 2,
+            workers: 2,
             copy_deadline: Duration::from_secs(5),
             queued_max: Duration::from_secs(60),
             read_deadline: Duration::from_secs(3),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use benteng_chunks::{Store, StoreOptions};
 use benteng_consensus::{Group, GroupOptions};
@@ -40,7 +41,8 @@ use crate::status::{hangs, waits_for_room};
 use crate::stragglers::Stragglers;
 use crate::strays::Strays;
 use crate::tend::Own;
-use crate::{Error, Objects, Result, elsewhere, loops, opening};
+use crate::turns::Turns;
+use crate::{Error, Objects, Result, admit, elsewhere, loops, opening};
 
 /// Changes the sizes of a Raft group.
 pub type GroupSizes = Box<dyn FnOnce(GroupOptions) -> GroupOptions + Send>;
@@ -212,11 +214,13 @@ impl Node {
             gateway: Gateway::new(me),
             floors: Arc::new(Floors::default()),
             writes: Budget::new("writes", limits.write_bytes, limits.admission),
+            small_writes: Budget::new("small writes", admit::SMALL_BYTES, Duration::ZERO),
             bulk: Bulk::new(limits.admission),
             spools: Spools::new(dir.join("spool")),
             reads: Budget::new("reads", limits.read_bytes, limits.admission),
             downloads: Budget::new("downloads", limits.read_bytes, limits.admission),
-            listings: Budget::new("listings", limits.listings, limits.admission),
+            turns: Turns::new(host.clone(), limits.workers, limits.admission),
+            listings: Budget::new("listings", limits.workers, limits.admission),
             rates: Mutex::new(limits.rates),
             limits,
             findings: Findings::default(),
@@ -285,6 +289,16 @@ impl Node {
     /// Changes the pace of repair and scrub, also of those under way.
     pub fn set_rates(&self, rates: Rates) {
         *self.core.rates.lock().unwrap_or_else(PoisonError::into_inner) = rates;
+    }
+
+    /// Lets half as many bytes of bodies in, until [`Node::widen_uploads`]: the process is short of memory (I7).
+    pub fn narrow_uploads(&self) {
+        self.core.writes.withhold(self.core.limits.write_bytes / 2);
+    }
+
+    /// Ends [`Node::narrow_uploads`].
+    pub fn widen_uploads(&self) {
+        self.core.writes.withhold(0);
     }
 
     /// Its doors, with the RPC address that was bound.

@@ -172,7 +172,8 @@ impl Reading {
 
     /// The rest as a stream; after an error it ends.
     pub(crate) fn into_stream(self) -> BodyOut {
-        Box::pin(futures::stream::unfold(Some(self), |reading| async move {
+        let turns = (self.consumer == Consumer::Client).then(|| self.core.turns.clone());
+        let body: BodyOut = Box::pin(futures::stream::unfold(Some(self), |reading| async move {
             let mut reading = reading?;
             match reading.next().await {
                 Ok(Some(bytes)) => Some((Ok(bytes), Some(reading))),
@@ -183,6 +184,10 @@ impl Reading {
                     Some((Err(e), None))
                 }
             }
-        }))
+        }));
+        match turns {
+            Some(turns) => Box::pin(turns.of(body)),
+            None => body,
+        }
     }
 }

@@ -56,6 +56,8 @@ pub(crate) struct Plan {
     pub(crate) floor_void: Duration,
     /// Bytes of chunks that may wait for a node's disk.
     pub(crate) backlog_bytes: usize,
+    /// Bytes of bodies that a gateway lets in.
+    pub(crate) write_bytes: usize,
 }
 
 /// What becomes of the site's nodes beside their faults.
@@ -135,6 +137,7 @@ impl Plan {
             scrub,
             floor_void: Duration::from_secs(600),
             backlog_bytes: 64 << 20,
+            write_bytes: 64 << 20,
         }
     }
 
@@ -166,6 +169,7 @@ impl Plan {
             scrub: Duration::from_secs(14 * 24 * 3600),
             floor_void: Duration::from_secs(600),
             backlog_bytes: 64 << 20,
+            write_bytes: 64 << 20,
         }
     }
 }

@@ -274,9 +274,15 @@ async fn boot(
         settles: Duration::from_secs(5),
         ..StoreOptions::default()
     };
-    let Plan { scrub, floor_void, backlog_bytes, .. } = shared.plan;
-    options.limits =
-        Limits { sweep: Duration::from_secs(10), scrub, floor_void, backlog_bytes, ..Limits::default() };
+    let Plan { scrub, floor_void, backlog_bytes, write_bytes, .. } = shared.plan;
+    options.limits = Limits {
+        sweep: Duration::from_secs(10),
+        scrub,
+        floor_void,
+        backlog_bytes,
+        write_bytes,
+        ..Limits::default()
+    };
     let started = Arc::new(Node::start(options).await.map_err(|e| e.to_string())?);
     let known = shared.joined.lock().unwrap_or_else(PoisonError::into_inner).contains(&node);
     if !known {

@@ -24,6 +24,8 @@ pub(super) const ALL: &[Scenario] = &[
     )
     .with(Plan::coarse),
     Scenario::new("i7_a_crowd_meets_a_hung_disk", &[], meets_a_hung_disk).with(Plan::coarse),
+    Scenario::new("i7_a_crowd_uploads", &[Bug::SmallWaitsBehindLarge, Bug::UploadRefusedEarly], uploads)
+        .with(|| Plan { write_bytes: 0, ..Plan::coarse() }),
 ];
 
 const READERS: u64 = 40;
@@ -79,6 +81,34 @@ fn finds_no_quorum(stage: &mut Stage) -> Played {
         || !said.iter().all(|said| matches!(said, Some(Say::Failed(_) | Say::Unknown(_))))
     {
         broken!("I7: without a quorum the last write was answered after {took:?}: {:?}", said.last());
+    }
+    stage.converges()
+}
+
+/// Decision 0062. The gateway has the least room there is, for sixteen of these; the last waits for ten seconds.
+fn uploads(stage: &mut Stage) -> Played {
+    let (_, one, _) = stage.followers()?;
+    stage.machine(one)?.net.set_rate(1_000_000);
+    let put =
+        |n, len| Ask::Put { key: format!("besar-{n}"), value: n, len, create: false, tag: None, pause: 0 };
+    let begun = (0..36).map(|n| stage.start(one, put(n, 524_000))).collect::<Result<Vec<_>, _>>()?;
+    stage.ms(1000)?;
+    let began = stage.sim.elapsed();
+    (100..110).try_for_each(|n| stage.ask_many(one, vec![small_put(n)]))?;
+    let took = stage.sim.elapsed() - began;
+    if took > Duration::from_secs(2) {
+        broken!("I7: beside large writes ten that ride in the log took {took:?}");
+    }
+    stage.ask_many(one, vec![put(110, 70_000)])?;
+    let passed = begun.iter().filter(|ticket| !ticket.is_done()).count();
+    if passed < 8 {
+        broken!("I7: a write of a seventh their size has passed {passed} of those that waited");
+    }
+    for ticket in begun {
+        let said = stage.finish(&ticket, 60)?;
+        if !matches!(said, Some(Say::Put(_))) {
+            broken!("I7: an upload was told {said:?}, though the queue moved");
+        }
     }
     stage.converges()
 }
