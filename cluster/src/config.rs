@@ -95,6 +95,7 @@ pub(crate) struct S3Section {
 #[serde(deny_unknown_fields)]
 pub(crate) struct LimitsSection {
     pub(crate) workers: u32,
+    pub(crate) memory_mib: u32,
     pub(crate) kv_cache_mib: u32,
     pub(crate) kv_write_buffer_mib: u32,
     pub(crate) requests_mib: u32,
@@ -104,6 +105,17 @@ pub(crate) struct LimitsSection {
     pub(crate) tag_values: u32,
     pub(crate) queries: Vec<String>,
     pub(crate) connections: u32,
+}
+
+impl LimitsSection {
+    /// `memory_mib`, or what stands for it while that is 0.
+    pub(crate) fn memory_bound_mib(&self) -> u32 {
+        let caches = self.kv_cache_mib + self.kv_write_buffer_mib + self.column_cache_mib;
+        match self.memory_mib {
+            0 => (caches + self.requests_mib + self.sql_mib).max(512),
+            given => given,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

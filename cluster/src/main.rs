@@ -5,6 +5,7 @@
 //! of such nodes; `commands` and `client` talk to a site; `admin` answers them.
 
 mod admin; // what the HTTP door asks of this node
+mod allocator; // where memory comes from, and how it goes back
 mod bench; // load on an S3 endpoint
 mod cli; // the command line
 mod client; // the admin API from the outside
@@ -33,13 +34,6 @@ use clap::{CommandFactory, Parser};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::cli::{Cli, ConfigVerb, Noun};
-
-/// Bodies of some KiB come and go by the thousand a second: glibc's allocator joins and splits its free
-/// memory for each. RocksDB's memory comes from here, too. Not in test builds: under libfaketime, which sets
-/// the clocks of nodes in tests, jemalloc asks for the time before the library can answer, and waits for ever.
-#[cfg(not(debug_assertions))]
-#[global_allocator]
-static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Exit code of a command that failed.
 const FAILED: u8 = 1;

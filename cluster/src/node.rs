@@ -2,14 +2,13 @@
 //! file that knows how the floors are constructed.
 
 use std::collections::HashSet;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use benteng_collector::{Collector, IpNet, Sources};
 use benteng_command::CommandCenter;
-use benteng_host::real::{self, RocksKv, RocksOptions};
+use benteng_host::real::{self, Memory, MemoryWatch, RocksKv, RocksOptions};
 use benteng_host::{Clock, Host};
 use benteng_http::{HttpDoor, Iceberg, Readiness, Services};
 use benteng_identity::{Identity, ResetKey, Secret};
@@ -29,6 +28,7 @@ use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
 use crate::admin::{Auth, NodeAdmin, Privileged, seed};
+use crate::allocator;
 use crate::config::Config;
 use crate::formation::{self, Formation, Origin};
 use crate::judge::JudgesClock;
@@ -58,6 +58,7 @@ pub(crate) struct Node {
     doors: Doors,
     /// What goes on beside the doors.
     upkeep: JoinSet<()>,
+    memory: MemoryWatch,
 }
 
 impl Node {
@@ -87,9 +88,11 @@ impl Node {
         let certs = DoorCert::new(config, ca.clone(), me, &judges)?;
         let renewing = Renewal::new(ca, me, judges.clone(), secure.clone(), certs.clone())?;
 
-        let mut options = core_options(config, &host, &root, me, secure, &formation)?;
+        let kv = open_kv(config, me)?;
+        let mut options = core_options(config, &host, &root, kv.clone(), secure, &formation);
         options.certificates_end = renewing.end();
         let core = Arc::new(Core::start(options).await?);
+        let memory = watch_memory(config, &kv, core.clone())?;
         clock.listen_to(core.group().clone());
         form(&core, &formation, config, &root).await?;
         serving(&core).await?;
@@ -149,7 +152,7 @@ impl Node {
         upkeep.spawn(renewing.run());
         upkeep.spawn(async move { kept.keep().await });
         let doors = formation::doors(config);
-        Ok(Node { core, s3, sql, flight, http, otlp, collector, doors, upkeep })
+        Ok(Node { core, s3, sql, flight, http, otlp, collector, doors, upkeep, memory })
     }
 
     /// The addresses under which the node is reached.
@@ -177,8 +180,8 @@ impl Node {
 
     /// Lets requests end, closes everything durably.
     pub(crate) async fn stop(self) {
-        let Node { core, s3, sql, flight, http, otlp, collector, upkeep, .. } = self;
-        drop(upkeep);
+        let Node { core, s3, sql, flight, http, otlp, collector, upkeep, memory, .. } = self;
+        drop((upkeep, memory));
         let otlp = OptionFuture::from(otlp.map(HttpDoor::stop));
         tokio::join!(s3.stop(), sql.stop(), flight.stop(), http.stop(), otlp, collector.stop());
         core.stop().await;
@@ -192,7 +195,7 @@ pub(crate) async fn recover(config: &Config, root: RootKey, formation: &Formatio
     let ca = formation.open_ca(&root)?;
     let me = formation.node();
     let secure = secure(formation, &ca, &host)?;
-    let options = core_options(config, &host, &root, me, secure, formation)?;
+    let options = core_options(config, &host, &root, open_kv(config, me)?, secure, formation);
     benteng_objects::recover(options).await.context("the node cannot go on alone")
 }
 
@@ -219,12 +222,11 @@ fn core_options(
     config: &Config,
     host: &Host,
     root: &Arc<RootKey>,
-    me: NodeId,
+    kv: Arc<RocksKv>,
     secure: Arc<MutualTls>,
     formation: &Formation,
-) -> Result<NodeOptions> {
-    let dir = config.node.data_dir.clone();
-    let kv = open_kv(config, &dir, me)?;
+) -> NodeOptions {
+    let (dir, me) = (config.node.data_dir.clone(), formation.node());
     let kv_dir = dir.join("kv");
     let mut options =
         NodeOptions::new(host.clone(), dir, kv, root.clone(), me, secure, config.listen.rpc.clone());
@@ -248,14 +250,24 @@ fn core_options(
         scrub: Duration::from_secs(u64::from(config.scrub.period_days) * 24 * 3600),
         ..Limits::default()
     };
-    Ok(options)
+    options
+}
+
+fn watch_memory(config: &Config, kv: &RocksKv, core: Arc<Core>) -> Result<MemoryWatch> {
+    let tell = move |memory| match memory {
+        Memory::Short => core.narrow_uploads(),
+        Memory::Ample => core.widen_uploads(),
+    };
+    MemoryWatch::start(mib(config.limits.memory_bound_mib()), kv, allocator::purge, tell)
+        .context("the node cannot watch its memory; it needs /proc")
 }
 
 fn rates(config: &Config) -> Rates {
     Rates { repair: u64::from(config.repair.rate_mib) << 20, scrub: u64::from(config.scrub.rate_mib) << 20 }
 }
 
-fn open_kv(config: &Config, dir: &Path, me: NodeId) -> Result<Arc<RocksKv>> {
+fn open_kv(config: &Config, me: NodeId) -> Result<Arc<RocksKv>> {
+    let dir = &config.node.data_dir;
     let options = RocksOptions {
         block_cache_bytes: mib(config.limits.kv_cache_mib),
         write_buffer_bytes: mib(config.limits.kv_write_buffer_mib),

@@ -85,6 +85,12 @@ fn describe() {
     );
     metrics::describe_gauge!("benteng_process_start_time_seconds", "When the process started, since 1970.");
     metrics::describe_gauge!("benteng_scrub_period_seconds", "Within which every byte is to be read again.");
+    metrics::describe_gauge!("benteng_memory_resident_bytes", "What the process has in memory.");
+    metrics::describe_gauge!("benteng_memory_bound_bytes", "What it is to stay under: limits.memory_mib.");
+    metrics::describe_gauge!(
+        "benteng_kv_cache_allowed_bytes",
+        "Less than limits.kv_cache_mib near that bound."
+    );
     metrics::describe_gauge!("benteng_build_info", "1, with the version as its label.");
     metrics::gauge!("benteng_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
 }

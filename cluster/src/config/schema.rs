@@ -140,6 +140,13 @@ pub(super) const KEYS: &[Key] = &[
         "0",
         "Threads that serve requests and replication; 0: one per core. Queries and the disk have their own.",
     ),
+    key(
+        "limits",
+        "memory_mib",
+        Kind::Number(0, 1 << 23),
+        "0",
+        "Memory of the whole process, MiB: near it the cache of the metadata store gives way, then uploads wait.\n0: the sum of the next five, 512 at least.",
+    ),
     key("limits", "kv_cache_mib", Kind::Number(8, 1 << 20), "96", "Cache of the metadata store, MiB."),
     key(
         "limits",
@@ -153,7 +160,7 @@ pub(super) const KEYS: &[Key] = &[
         "requests_mib",
         Kind::Number(32, 1 << 20),
         "192",
-        "Object bytes in flight, MiB; the same on all nodes.",
+        "Object bytes in flight, MiB; the same on all nodes. Below 96 other nodes' chunks may come on top.",
     ),
     key(
         "limits",

@@ -38,6 +38,15 @@ fn schema_and_struct_hold_the_same_keys() {
 }
 
 #[test]
+fn the_bound_of_memory_follows_its_shares_unless_it_is_given() {
+    let bound = |line| parse(&format!("[limits]\n{line}"), &[]).expect("is right").limits.memory_bound_mib();
+    assert_eq!(bound(""), 512);
+    assert_eq!(bound("sql_mib = 16"), 512);
+    assert_eq!(bound("sql_mib = 1128"), 1512);
+    assert_eq!(bound("sql_mib = 1128\nmemory_mib = 300"), 300);
+}
+
+#[test]
 fn wrong_keys_are_named_with_what_was_meant() {
     let check = |text: &str, variables: &[(&str, &str)], expected: &str| {
         let said = said(text, variables);

@@ -17,7 +17,8 @@ const CHUNKS_KEPT: usize = 6;
 
 /// Past the allocator, which rounds a chunk up by a quarter, and keeps what was freed for seconds, thread by thread. How
 /// many are out is for the borrowers' budgets to bound (decision 0061).
-static CHUNKS: LazyLock<Pages> = LazyLock::new(|| Pages::new(*CHUNK_SIZED.end(), usize::MAX, CHUNKS_KEPT));
+pub(crate) static CHUNKS: LazyLock<Pages> =
+    LazyLock::new(|| Pages::new(*CHUNK_SIZED.end(), usize::MAX, CHUNKS_KEPT));
 
 /// As `BytesMut`, but its memory may be lent, and goes back when the last of it is dropped.
 pub struct Buffer(Memory);

@@ -2,9 +2,11 @@
 //! entropy, file system, sockets, threads and RocksDB.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+mod chore;
 mod clock;
 mod disk;
 mod fate;
+mod memory;
 mod net;
 mod pool;
 mod random;
@@ -16,6 +18,7 @@ use std::sync::Arc;
 pub use clock::SystemClock;
 pub use disk::{RealDisk, create_dir_all};
 pub use fate::ProcessAbort;
+pub use memory::{Memory, MemoryWatch};
 pub use net::{ReservedPort, Tcp, keep_alive};
 pub use random::SystemEntropy;
 pub use rocks::{RocksKv, RocksOptions};

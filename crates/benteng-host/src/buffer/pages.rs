@@ -43,6 +43,12 @@ impl Pages {
         Some(Page { memory: Some(memory), shown: start..start + self.bytes, home: self.clone() })
     }
 
+    /// Gives those that nobody has borrowed back to the system.
+    pub(crate) fn shed(&self) {
+        let idle = std::mem::take(&mut self.stock().idle);
+        drop(idle);
+    }
+
     fn stock(&self) -> MutexGuard<'_, Stock> {
         self.stock.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -126,5 +132,8 @@ mod tests {
         drop(all);
         let again: Vec<Page> = std::iter::from_fn(|| pages.lend()).take(9).collect();
         assert_eq!(again.iter().map(|page| page[PAGE_BYTES]).collect::<Vec<_>>(), [7, 7, 0]);
+        drop(again);
+        pages.shed();
+        assert_eq!(pages.lend().map(|page| page[PAGE_BYTES]), Some(0));
     }
 }

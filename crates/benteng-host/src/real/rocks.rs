@@ -3,7 +3,6 @@
 //! writers when memtables fill faster than they are flushed: then, and for large ones, a thread
 //! writes, and another one flushes.
 
-mod chore; // a thread that takes turns while a store is open
 mod detours; // merges where scans work in vain
 mod free; // merged tables: a last reading, and their room given back at a pace
 mod manifest; // the list of tables, checked before RocksDB trusts it
@@ -20,15 +19,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rocksdb::{DB, DBPinnableSlice, FlushOptions, Snapshot, WriteBatch, WriteOptions};
+use rocksdb::{Cache, DB, DBPinnableSlice, FlushOptions, Snapshot, WriteBatch, WriteOptions};
 
-use self::chore::Chore;
 use self::detours::{Detours, Merger};
 use self::free::Held;
 use self::pace::MergePace;
 use self::scan::Scan;
 pub use self::settings::RocksOptions;
 use self::settings::{SUCCESSOR, database_options};
+use super::chore::Chore;
 use super::pool::{Pace, Pool};
 use crate::{Batch, Error, Fut, Kv, KvView, Op, Result, Step, Verified, Visit};
 
@@ -54,6 +53,8 @@ pub struct RocksKv {
     _chores: [Chore; 2],
     detours: Arc<Detours>,
     db: Arc<DB>,
+    cache: Cache,
+    cache_bytes: usize,
     held: Arc<Held>,
     object: Arc<str>,
     path: Arc<PathBuf>,
@@ -77,7 +78,8 @@ impl RocksKv {
         }
         let was_damaged = succession::is_marked(path);
         let pace = MergePace::default();
-        let opened = database_options(options, pace.clone()).and_then(|mut options| {
+        let cache = Cache::new_lru_cache(options.block_cache_bytes);
+        let opened = database_options(options, &cache, pace.clone()).and_then(|mut options| {
             options.set_disable_auto_compactions(was_damaged);
             DB::open(&options, path)
         });
@@ -101,12 +103,19 @@ impl RocksKv {
             _chores: [freeing, pacing],
             detours,
             db,
+            cache,
+            cache_bytes: options.block_cache_bytes,
             held,
             object,
             path: Arc::new(path.to_owned()),
             condemned,
             was_damaged,
         }))
+    }
+
+    /// Its cache of blocks, and the bytes that this was given.
+    pub(super) fn block_cache(&self) -> (Cache, usize) {
+        (self.cache.clone(), self.cache_bytes)
     }
 
     fn range<'a>(&'a self, from: &'a [u8], to: &'a [u8]) -> Scan<'a> {

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant};
 
 use rocksdb::{CompactOptions, DB, LiveFile, properties};
 
-use super::chore::Chore;
 use super::free::AMPLE_PART;
 use super::io_error;
+use crate::real::chore::Chore;
 use crate::real::disk;
 
 /// Bytes of merging that a passed tombstone is worth, and a seek in one flushed table: some ten times their own processor

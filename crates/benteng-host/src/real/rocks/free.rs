@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use rocksdb::DB;
 
-use super::chore::Chore;
 use super::{io_error, table, verify};
+use crate::real::chore::Chore;
 use crate::real::disk::{self, Direct};
 
 /// Endings of a table's own name, and of its second one, which RocksDB leaves alone.

@@ -19,8 +19,8 @@ use rocksdb::compaction_filter::{CompactionFilter, Decision};
 use rocksdb::compaction_filter_factory::{CompactionFilterContext, CompactionFilterFactory};
 use rocksdb::{DB, properties};
 
-use super::chore::Chore;
 use super::detours::Detours;
+use crate::real::chore::Chore;
 
 /// Bytes that a merge keeps between two pauses: behind larger shares syncs of the journal wait.
 const SHARE: usize = 192 << 10;
@@ -207,7 +207,9 @@ mod tests {
     fn the_pace_follows_the_tables_of_a_store_and_its_merges_keep_every_row() {
         let dir = tempfile::tempdir().expect("tests have a temporary directory");
         let pace = MergePace::default();
-        let mut options = database_options(&RocksOptions::default(), pace.clone()).expect("has threads");
+        let cache = rocksdb::Cache::new_lru_cache(1 << 20);
+        let mut options =
+            database_options(&RocksOptions::default(), &cache, pace.clone()).expect("has threads");
         options.set_disable_auto_compactions(true);
         let db = Arc::new(DB::open(&options, dir.path()).expect("opens"));
         let _following = pace.clone().follow(db.clone(), 8, Arc::default()).expect("has a thread");

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, LiveFile, properties};
 
-use super::chore::Chore;
 use super::detours::Detours;
 use super::io_error;
 use crate::Space;
+use crate::real::chore::Chore;
 use crate::real::disk;
 
 /// A device is full unless this part of it is free: a little more than the 6 % at which writes return.

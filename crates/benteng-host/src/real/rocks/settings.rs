@@ -53,9 +53,13 @@ impl RocksOptions {
     }
 }
 
-pub(super) fn database_options(memory: &RocksOptions, pace: MergePace) -> Result<Options, rocksdb::Error> {
+pub(super) fn database_options(
+    memory: &RocksOptions,
+    cache: &Cache,
+    pace: MergePace,
+) -> Result<Options, rocksdb::Error> {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&Cache::new_lru_cache(memory.block_cache_bytes));
+    table.set_block_cache(cache);
     table.set_block_size(BLOCK_BYTES);
     // A seek walks from the last whole key on, in every table: half the default way, for a hundredth more bytes.
     table.set_block_restart_interval(8);
@@ -118,8 +122,8 @@ mod tests {
     use super::*;
 
     fn options(block_cache_bytes: usize) -> Options {
-        let memory = RocksOptions { block_cache_bytes, ..RocksOptions::default() };
-        database_options(&memory, MergePace::default()).expect("has threads")
+        let cache = Cache::new_lru_cache(block_cache_bytes);
+        database_options(&RocksOptions::default(), &cache, MergePace::default()).expect("has threads")
     }
 
     #[test]

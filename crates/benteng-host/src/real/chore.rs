@@ -1,4 +1,4 @@
-//! A thread that does one thing again and again, for as long as a store is open.
+//! A thread that does one thing again and again, for as long as its owner lives.
 
 use std::io;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
