@@ -508,6 +508,12 @@ def test_garbage_on_the_socket(raw, untouched):
     assert raw.request("GET", f"/{untouched}/k").status == 200
 
 
+def test_a_head_may_have_64_kib(raw, untouched):
+    """Eight times what S3 takes. A longer one is told so by HTTP itself, before anything is signed or stored."""
+    assert raw.request("GET", f"/{untouched}/k", unsigned={"cookie": "x" * (60 << 10)}).body == b"before"
+    assert raw.request("DELETE", f"/{untouched}/k", unsigned={"cookie": "x" * (64 << 10)}).status == 431
+
+
 def test_a_client_that_hangs_up_leaves_nothing(raw, client, untouched):
     for size in (100, 9 << 20):
         signed, _, _ = raw.sign("PUT", f"/{untouched}/half", payload="UNSIGNED-PAYLOAD")
