@@ -137,6 +137,7 @@ class Cluster:
         key = json.loads(self.cli(node, "key", "create", "--user", "kepala", "--output", "json", env=login))
         self.env["AWS_ACCESS_KEY_ID"], self.env["AWS_SECRET_ACCESS_KEY"] = key["access_key_id"], key["secret_access_key"]
         self.env["BENTENG_ADMIN_TOKEN"] = f"{key['access_key_id']}:{key['secret_access_key']}"
+        self.env["PGUSER"], self.env["PGPASSWORD"] = "kepala", password
         self.ids[node] = 1
         return node
 
@@ -208,6 +209,11 @@ class Cluster:
                "BENTENG_ADMIN_TOKEN": self.env["BENTENG_ADMIN_TOKEN"], **(env or {})}
         env = {name: value for name, value in env.items() if value}
         return run(self.binary, *words, *self.ca(node), env=env, timeout=timeout)
+
+    def sql(self, node, statement, timeout=90):
+        """What a node answers, as CSV."""
+        login = {name: self.env[name] for name in ("PGUSER", "PGPASSWORD")} | {"PGPORT": str(self.ports[node][1]["sql"])}
+        return self.cli(node, "sql", "--output", "csv", "-c", statement, env=login, timeout=timeout)
 
     def ask(self, what, nodes=None):
         """`site status` or `site doctor`, through any node that answers, or any of `nodes`."""
