@@ -1,6 +1,6 @@
 //! Large bodies take turns on the threads that also run Raft and small requests (decision 0062).
 //!
-//! The runtime knows no priorities: each of a commit's forty steps waits for one round of all tasks that are ready, and a
+//! The runtime knows no priorities: each of a commit's many steps waits for one round of all tasks that are ready, and a
 //! connection sends or receives for as long as its socket lets it. So only a few MiB move at once, and several rounds pass
 //! before the next do. A round without work takes microseconds, so an idle node loses next to nothing.
 

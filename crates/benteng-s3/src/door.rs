@@ -231,6 +231,8 @@ where
         .timer(TokioTimer::new())
         .header_read_timeout(serving.options.header_timeout)
         .max_buf_size(BUFFER_BYTES)
+        // By the buffer alone a longer head is taken or not, as its bytes happen to come.
+        .max_header_size(BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let mut connection = pin!(connection);
     let ended = loop {
