@@ -26,6 +26,7 @@ mod probe; // marks of rare branches and facts to be judged, seen by the simulat
 mod random; // entropy
 pub mod real; // the machine itself
 mod seats; // bounded connections of a door
+mod slices; // the connections of a door leave time for the node's other tasks
 pub mod small_file; // written whole, replaced in one step
 mod tasks; // owned tasks and blocking computation
 mod time; // monotonic and wall clocks
@@ -42,6 +43,7 @@ pub use patient::Patient;
 pub use probe::{probe, witness, witnessed};
 pub use random::{Neighbours, Random, random_array, random_u64};
 pub use seats::{AnswerBody, Busy, Seat, Seats};
+pub use slices::{Slices, timeout_out_of_line};
 pub use tasks::{Task, TaskFailed, Tasks, compute};
 pub use time::{Clock, Elapsed, Mono, Wall, rest, sleep, timeout};
 

@@ -19,7 +19,7 @@ pub use clock::SystemClock;
 pub use disk::{RealDisk, create_dir_all};
 pub use fate::ProcessAbort;
 pub use memory::{Memory, MemoryWatch};
-pub use net::{ReservedPort, Tcp, keep_alive};
+pub use net::{ReservedPort, Tcp, keep_alive, listen};
 pub use random::SystemEntropy;
 pub use rocks::{RocksKv, RocksOptions};
 pub use tasks::TokioTasks;

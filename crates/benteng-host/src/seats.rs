@@ -38,6 +38,8 @@ pub struct Seat {
 struct Use {
     /// Requests under way.
     requests: usize,
+    /// Requests that have ended.
+    ended: u64,
     /// The turn in which it fell idle; `None` while it is not.
     idle_since: Option<u64>,
 }
@@ -85,7 +87,7 @@ impl Seats {
                     state.taken += 1;
                     let (leave, idle_since) = (Arc::new(Notify::new()), state.fall_idle());
                     state.idle.insert(idle_since, leave.clone());
-                    let use_ = Mutex::new(Use { requests: 0, idle_since: Some(idle_since) });
+                    let use_ = Mutex::new(Use { requests: 0, ended: 0, idle_since: Some(idle_since) });
                     return Arc::new(Seat { seats: self.clone(), leave, use_ });
                 }
                 if asked.is_none_or(|turn| !state.leaving.contains(&turn))
@@ -135,6 +137,11 @@ impl Seat {
         self.use_().requests > 0
     }
 
+    /// How many requests have ended on it.
+    pub(crate) fn ended(&self) -> u64 {
+        self.use_().ended
+    }
+
     /// Completes when another connection needs the seat. One on which a request has begun meanwhile goes on
     /// with it and ends then.
     pub async fn asked_to_leave(&self) {
@@ -173,6 +180,7 @@ impl Drop for Busy {
     fn drop(&mut self) {
         let mut own = self.seat.use_();
         own.requests = own.requests.saturating_sub(1);
+        own.ended += 1;
         if own.requests == 0 {
             let mut state = self.seat.seats.state();
             let turn = state.fall_idle();

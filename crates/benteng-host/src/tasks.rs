@@ -29,6 +29,11 @@ pub trait Tasks: Send + Sync {
     /// Runs `work` where it may take the CPU for long (hashing, compression, key derivation)
     /// without holding up other tasks. It runs to its end even if the future is dropped.
     fn blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> Fut<Result<(), TaskFailed>>;
+
+    /// How many tasks can run at the same moment.
+    fn workers(&self) -> usize {
+        1
+    }
 }
 
 /// Runs `work` on [`Tasks::blocking`] and returns what it computed.

@@ -18,6 +18,9 @@ const PROBES: u32 = 15;
 /// Largest TCP segment between machines, bytes: what fits into the 1,280 that every IPv6 link must carry (RFC 8200 §5). A
 /// path that drops larger packets without a word (RFC 2923) would pass a leader's heartbeats and none of its entries.
 const SEGMENT_MAX: u32 = 1220;
+/// Connections that wait to be accepted, unless `net.core.somaxconn` is less. Beyond the library's 128 clients that come at
+/// once, as after a restart, would each lose a second or more: they have to send their SYN again.
+const BACKLOG: i32 = 4096;
 
 /// Lets the kernel end a connection whose peer is gone without a word, as after a power cut: else a door that waits for
 /// its next message keeps its seat for ever (RFC 9293 §3.8.4). [`Tcp`] does so for all that it accepts.
@@ -28,6 +31,16 @@ pub fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     SockRef::from(stream).set_tcp_keepalive(&probes)
 }
 
+/// Listens as [`Tcp`] does, with room for a burst of clients.
+///
+/// Errors: the kernel's.
+pub async fn listen(addr: &str) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(addr).await?;
+    // Said again, it changes the length of the queue alone (listen(2)).
+    SockRef::from(&listener).listen(BACKLOG)?;
+    Ok(listener)
+}
+
 /// The machine's TCP stack.
 pub struct Tcp;
 
@@ -35,7 +48,7 @@ impl Net for Tcp {
     fn listen(&self, addr: &str) -> Fut<Result<Box<dyn Listener>>> {
         let addr = addr.to_owned();
         Box::pin(async move {
-            let inner = TcpListener::bind(&addr).await.map_err(|e| Error::new("listen on", &addr, e))?;
+            let inner = listen(&addr).await.map_err(|e| Error::new("listen on", &addr, e))?;
             let local = inner.local_addr().map_err(|e| Error::new("listen on", &addr, e))?.to_string();
             Ok(Box::new(Bound { inner, local }) as Box<dyn Listener>)
         })
@@ -147,6 +160,15 @@ mod tests {
                 assert_eq!(SockRef::from(end).tcp_mss().expect("it is TCP") <= SEGMENT_MAX, small);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_burst_of_clients_is_connected_before_any_is_accepted() {
+        let listener = Tcp.listen("127.0.0.1:0").await.expect("a port");
+        let burst = futures::future::try_join_all((0..500).map(|_| Tcp.connect(&listener.local_addr())));
+        // One that finds the queue full is never connected.
+        let connected = tokio::time::timeout(Duration::from_secs(60), burst).await;
+        connected.expect("all find room").expect("it is open");
     }
 
     #[test]

@@ -40,6 +40,10 @@ impl Tasks for TokioTasks {
         let join = self.runtime.spawn_blocking(work);
         Box::pin(async move { join.await.map_err(|e| failed(name, &e)) })
     }
+
+    fn workers(&self) -> usize {
+        self.runtime.metrics().num_workers()
+    }
 }
 
 #[cfg(test)]
