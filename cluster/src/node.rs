@@ -123,7 +123,8 @@ impl Node {
         upkeep.spawn(async move { inbox.keep_inbox(&leader).await });
         services.files = Some(files);
         let feeds = Feeds::new(lake.clone(), mib(config.limits.ingest_mib), whole(config.limits.tag_values));
-        let collector = Collector::start(&feeds, core.group(), collector_options(config, &certs)?).await?;
+        let collector =
+            Collector::start(&host, &feeds, core.group(), collector_options(config, &certs)?).await?;
         let (command, going) = CommandCenter::new(&feeds);
         upkeep.spawn(going);
         services.command = Some(command);

@@ -85,6 +85,10 @@ fn describe() {
     );
     metrics::describe_gauge!("benteng_process_start_time_seconds", "When the process started, since 1970.");
     metrics::describe_gauge!("benteng_scrub_period_seconds", "Within which every byte is to be read again.");
+    metrics::describe_counter!(
+        "benteng_door_long_waits_total",
+        "A connection waited 100 ms or more for its door's time."
+    );
     metrics::describe_gauge!("benteng_memory_resident_bytes", "What the process has in memory.");
     metrics::describe_gauge!("benteng_memory_bound_bytes", "What it is to stay under: limits.memory_mib.");
     metrics::describe_gauge!(

@@ -25,10 +25,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use benteng_consensus::Group;
+use benteng_host::real::listen;
+use benteng_host::{Host, Slices};
 use benteng_ingest::Feeds;
 use benteng_telemetry::trap::Trusted;
 pub use ipnet::IpNet;
-use tokio::net::{TcpListener, UdpSocket};
+use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
@@ -132,7 +134,12 @@ impl Allowed {
 impl Collector {
     /// Opens the ports that have an address; listens to brokers and follows feeds whenever this node leads `group`.
     /// Errors: a port is taken.
-    pub async fn start(feeds: &Feeds, group: &Group, mut options: Options) -> Result<Collector, Error> {
+    pub async fn start(
+        host: &Host,
+        feeds: &Feeds,
+        group: &Group,
+        mut options: Options,
+    ) -> Result<Collector, Error> {
         let (mut tasks, allowed) = (JoinSet::new(), Allowed(options.networks.into()));
         let (mut listeners, stop) = (JoinSet::new(), watch::Sender::new(false));
         let Sources { mut brokers, feeds: followed } = std::mem::take(&mut options.sources);
@@ -145,19 +152,21 @@ impl Collector {
         }
         let Options { syslog, syslog_tls, tls, flow, trap, offset, .. } = options;
         let Options { trusted, templates, connections_max, .. } = options;
+        let slices = Slices::new(host, "syslog");
+        let streams =
+            |outbox, tls| Streams { outbox, allowed: allowed.clone(), offset, slices: slices.clone(), tls };
         if !syslog.is_empty() {
             let socket = bind("syslog", &syslog).await?;
             // The same port for both: senders are set to one or the other.
-            let listener = TcpListener::bind(&syslog).await;
+            let listener = listen(&syslog).await;
             let listener =
                 listener.map_err(|source| Error::Listen { key: "syslog", address: syslog, source })?;
             let outbox = open(&mut tasks, "syslog", feeds, &socket);
-            let streams = Streams { outbox: outbox.clone(), allowed: allowed.clone(), offset, tls: None };
-            tasks.spawn(stream::accept(listener, streams, connections_max));
+            tasks.spawn(stream::accept(listener, streams(outbox.clone(), None), connections_max));
             tasks.spawn(udp::listen(socket, Logs::new(offset), outbox, allowed.clone()));
         }
         if !syslog_tls.is_empty() {
-            let listener = TcpListener::bind(&syslog_tls).await;
+            let listener = listen(&syslog_tls).await;
             let listener = listener.map_err(|source| Error::Listen {
                 key: "syslog_tls",
                 address: syslog_tls,
@@ -165,9 +174,8 @@ impl Collector {
             })?;
             let (outbox, deliver) = Outbox::open("syslog", feeds.clone(), None);
             tasks.spawn(deliver);
-            let streams =
-                Streams { outbox, allowed: allowed.clone(), offset, tls: Some(TlsAcceptor::from(tls)) };
-            tasks.spawn(stream::accept(listener, streams, connections_max));
+            let tls = Some(TlsAcceptor::from(tls));
+            tasks.spawn(stream::accept(listener, streams(outbox, tls), connections_max));
         }
         if !flow.is_empty() {
             let socket = bind("flow", &flow).await?;

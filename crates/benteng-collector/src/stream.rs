@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use benteng_host::Slices;
 use benteng_host::real::keep_alive;
 use benteng_telemetry::syslog::Framer;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -32,6 +33,7 @@ pub(crate) struct Streams {
     pub(crate) outbox: Outbox,
     pub(crate) allowed: Allowed,
     pub(crate) offset: i32,
+    pub(crate) slices: Slices,
     /// None: in the clear.
     pub(crate) tls: Option<TlsAcceptor>,
 }
@@ -45,13 +47,15 @@ pub(crate) async fn accept(listener: TcpListener, streams: Streams, most: usize)
         let Ok(seat) = Arc::clone(&seats).acquire_owned().await else { return };
         match listener.accept().await {
             Ok((stream, from)) if streams.allowed.admits(from.ip()) => {
-                let streams = streams.clone();
-                connections.spawn(async move {
+                let to = streams.clone();
+                let connection = async move {
                     let _seat = seat;
-                    if let Err(e) = serve(stream, from, &streams).await {
+                    if let Err(e) = serve(stream, from, &to).await {
                         tracing::debug!(%from, error = %e, "a connection for syslog broke off");
                     }
-                });
+                };
+                connections.spawn(streams.slices.run(None, Box::pin(connection)));
+                streams.slices.keep_up().await;
             }
             Ok(_) => {}
             Err(e) => {
@@ -104,7 +108,8 @@ async fn read(mut stream: impl AsyncRead + Unpin, from: SocketAddr, to: &Streams
         match got {
             Ok(Err(e)) => return Err(e),
             Ok(Ok(0)) => return Ok(()),
-            _ => {}
+            // A socket can hold MiBs, far more than one slice's work.
+            _ => tokio::task::yield_now().await,
         }
     }
 }

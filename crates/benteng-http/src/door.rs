@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use benteng_host::{Busy, Clock, Host, Listener, Patient, Seat, Seats, Stream, Task};
+use benteng_host::{Busy, Clock, Host, Listener, Patient, Seat, Seats, Slices, Stream, Task};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
@@ -104,8 +104,8 @@ impl HttpDoor {
         });
         let (closing, closed) = watch::channel(false);
         let seats = Seats::new(connections_max);
-        let accepting =
-            accept(listener, Shared { speaks, router, tls, seats, closed, clock: host.clock.clone() });
+        let shared = Shared { speaks, router, tls, seats, closed, clock: host.clock.clone() };
+        let accepting = accept(listener, Slices::new(host, key), shared);
         let accepting = host.tasks.spawn("http door", Box::pin(accepting));
         tracing::info!(%addr, door = key, "http door open");
         Ok(HttpDoor { addr, closing, accepting })
@@ -137,7 +137,7 @@ struct Shared {
 }
 
 /// Accepts connections until the door closes. Each runs in the set, so its panic is seen and ends nothing else.
-async fn accept(mut listener: Box<dyn Listener>, shared: Shared) {
+async fn accept(mut listener: Box<dyn Listener>, slices: Slices, shared: Shared) {
     let mut connections = JoinSet::new();
     let mut closed = shared.closed.clone();
     loop {
@@ -154,7 +154,9 @@ async fn accept(mut listener: Box<dyn Listener>, shared: Shared) {
                         () = closes(&mut closed) => break,
                         seat = shared.seats.take() => seat,
                     };
-                    connections.spawn(serve(stream, seat, shared.clone()));
+                    let connection = Box::pin(serve(stream, seat.clone(), shared.clone()));
+                    connections.spawn(slices.run(Some(seat), connection));
+                    slices.keep_up().await;
                 }
                 Err(error) => {
                     // Out of file descriptors, or the peer is gone already: neither is a reason to spin.

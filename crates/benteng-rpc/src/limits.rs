@@ -30,7 +30,7 @@ pub struct Limits {
     pub grace: Duration,
     /// A link with nothing open is closed by the dialling end after half of this time, by the other after all.
     pub idle: Duration,
-    /// Connections accepted at once; more are closed at the door.
+    /// Connections accepted at once; one more takes the place of the oldest that has not said who it is.
     pub connections: usize,
 }
 

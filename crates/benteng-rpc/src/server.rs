@@ -6,7 +6,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use benteng_host::{Listener, Stream, Task, sleep, timeout};
+use benteng_host::{Listener, Seat, Seats, Slices, Stream, Task, sleep, timeout};
 use benteng_meta::ids::NodeId;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -44,20 +44,18 @@ pub(crate) async fn listen(core: Arc<Core>, addr: &str) -> Result<Server> {
 
 async fn accept_loop(core: Arc<Core>, mut listener: Box<dyn Listener>) {
     let mut connections: FuturesUnordered<Task> = FuturesUnordered::new();
+    let (seats, slices) = (Seats::new(core.limits.connections), Slices::new(&core.host, "rpc"));
     loop {
         tokio::select! {
             biased;
             Some(_ended) = connections.next(), if !connections.is_empty() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, from)) => {
-                    if connections.len() >= core.limits.connections {
-                        core.counters.turned_away.increment(1);
-                        drop(stream);
-                        continue;
-                    }
+                    let seat = seats.take().await;
                     core.counters.accepted.increment(1);
-                    let serving = Box::pin(serve_stream(core.clone(), stream, from));
+                    let serving = Box::pin(serve_stream(core.clone(), seat, slices.clone(), stream, from));
                     connections.push(core.host.tasks.spawn("rpc connection", serving));
+                    slices.keep_up().await;
                 }
                 Err(e) => {
                     core.counters.accept_errors.increment(1);
@@ -87,12 +85,27 @@ impl Core {
     }
 }
 
-/// Handshake within its time, then the connection until it ends.
-async fn serve_stream(core: Arc<Core>, stream: Box<dyn Stream>, from: String) {
-    let greeting = Box::pin(greet(&core, stream, &from));
-    let greeted = timeout(&*core.host.clock, core.limits.dial, greeting).await;
+/// Handshake within its time, then the connection until it ends. Anybody can begin one: so it runs in `slices`, and
+/// gives its seat to a later one.
+async fn serve_stream(
+    core: Arc<Core>,
+    seat: Arc<Seat>,
+    slices: Slices,
+    stream: Box<dyn Stream>,
+    from: String,
+) {
+    let greeting = slices.run(None, Box::pin(greet(&core, stream, &from)));
+    let greeted = tokio::select! {
+        biased;
+        greeted = timeout(&*core.host.clock, core.limits.dial, greeting) => greeted,
+        () = seat.asked_to_leave() => {
+            core.counters.turned_away.increment(1);
+            return;
+        }
+    };
     let failed = match greeted {
         Ok(Ok((stream, node, lane))) => {
+            let _busy = seat.busy();
             serve_link(core, stream, node, lane).await;
             return;
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Host, Listener, Patient, Seat, Seats, Stream, Task, sleep, timeout};
+use benteng_host::{Host, Listener, Patient, Seat, Seats, Slices, Stream, Task, sleep, timeout};
 use benteng_identity::Identity;
 use benteng_objects::Objects;
 use futures::stream::FuturesUnordered;
@@ -153,7 +153,7 @@ struct Serving {
 /// Accepts connections until the door stops, then waits for those that are left.
 async fn accept(mut listener: Box<dyn Listener>, serving: Serving) {
     let mut connections: FuturesUnordered<Task> = FuturesUnordered::new();
-    let mut stopping = serving.stopping.clone();
+    let (mut stopping, slices) = (serving.stopping.clone(), Slices::new(&serving.host, "s3"));
     loop {
         tokio::select! {
             biased;
@@ -170,10 +170,12 @@ async fn accept(mut listener: Box<dyn Listener>, serving: Serving) {
                         () = stopped(&mut stopping) => break,
                         seat = serving.seats.take() => seat,
                     };
-                    let run = Box::pin(connection(stream, peer, seat, serving.clone()));
+                    let run = Box::pin(connection(stream, peer, seat.clone(), serving.clone()));
+                    let run = Box::pin(slices.run(Some(seat), run));
                     connections.push(serving.host.tasks.spawn("s3 connection", run));
                     #[allow(clippy::cast_precision_loss)] // counts of connections are small
                     metrics::gauge!("benteng_s3_connections").set(serving.seats.taken() as f64);
+                    slices.keep_up().await;
                 }
                 Err(e) => {
                     // Out of descriptors, most likely: connections that end give some back.

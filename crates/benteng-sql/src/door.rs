@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Fut, Host, Listener, Task, random_array, sleep, timeout};
+use benteng_host::{Fut, Host, Listener, Slices, Task, random_array, sleep, timeout};
 use benteng_identity::{Identity, Principal, Scram};
 use benteng_lake::Lake;
 use datafusion::execution::context::SessionContext;
@@ -180,7 +180,7 @@ impl PgDoor {
 
 fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Receiver<bool>) -> Fut<()> {
     Box::pin(async move {
-        let mut stop = stopping.clone();
+        let (mut stop, slices) = (stopping.clone(), Slices::new(&door.host, "sql"));
         // Each client's task is owned here: dropping the set ends them all.
         let mut clients: FuturesUnordered<Task> = FuturesUnordered::new();
         loop {
@@ -196,7 +196,9 @@ fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Rec
                 accepted = listener.accept(), if room => match accepted {
                     Ok((socket, peer)) => {
                         let client = serve(Arc::clone(&door), socket, peer, stopping.clone());
+                        let client = slices.run(None, Box::pin(client));
                         clients.push(door.host.tasks.spawn("sql client", Box::pin(client)));
+                        slices.keep_up().await;
                     }
                     Err(e) => {
                         // Out of descriptors, most likely: wait until connections have gone.

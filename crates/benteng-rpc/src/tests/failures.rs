@@ -211,6 +211,21 @@ async fn i7_a_peer_that_asks_and_never_reads_is_dropped() {
 }
 
 #[tokio::test]
+async fn i7_silent_strangers_keep_no_peer_out_and_push_none_out() {
+    counted();
+    let pair =
+        Pair::with(limits(), Limits { connections: 4, dial: Duration::from_hours(1), ..limits() }).await;
+    let mut strangers = Vec::new();
+    for round in 1..=2 {
+        strangers.extend((0..8).map(|_| pair.net.dial("peer:1").unwrap()));
+        until("all are there", || count_of("benteng_rpc_accepted_total") == 9 * round - 1).await;
+        pair.echo().await.unwrap();
+    }
+    assert_eq!(count_of("benteng_rpc_accepted_total"), 17, "the peer came once");
+    assert_eq!(count_of("benteng_rpc_turned_away_total"), 13);
+}
+
+#[tokio::test]
 async fn a_wrong_hello_or_preface_is_refused() {
     counted();
     let pair = Pair::new(limits()).await;

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arrow_flight::flight_service_server::FlightServiceServer;
-use benteng_host::{Fut, Host, Listener, Seat, Seats, Stream, Task, sleep, timeout};
+use benteng_host::{Fut, Host, Listener, Seat, Seats, Slices, Stream, Task, sleep, timeout};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -53,7 +53,7 @@ pub(super) struct Shared {
 /// Accepts connections until the door stops, then waits for those that are open.
 pub(super) fn accept(mut listener: Box<dyn Listener>, shared: Shared) -> Fut<()> {
     Box::pin(async move {
-        let mut stop = shared.stopping.clone();
+        let (mut stop, slices) = (shared.stopping.clone(), Slices::new(&shared.host, "flight"));
         // Each client's task is owned here: dropping the set ends them all.
         let mut clients: FuturesUnordered<Task> = FuturesUnordered::new();
         loop {
@@ -72,8 +72,10 @@ pub(super) fn accept(mut listener: Box<dyn Listener>, shared: Shared) -> Fut<()>
                             () = told_to_stop(&mut stop) => break,
                             seat = shared.seats.take() => seat,
                         };
-                        let client = serve(socket, seat, shared.clone());
+                        let client = Box::pin(serve(socket, seat.clone(), shared.clone()));
+                        let client = slices.run(Some(seat), client);
                         clients.push(shared.host.tasks.spawn("flight client", Box::pin(client)));
+                        slices.keep_up().await;
                     }
                     Err(e) => {
                         // Out of descriptors, most likely: wait until connections have gone.
