@@ -4,18 +4,18 @@
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::timeout;
+use benteng_host::timeout_out_of_line;
 use benteng_keys::{CHUNK_PLAIN, Dek, FRAME_PLAIN};
 
 use crate::body::{Cut, Cutter};
 use crate::budget::Permit;
 use crate::core::Core;
 use crate::spool::Spool;
-use crate::turns::TURN_BYTES;
 use crate::{Error, Result};
 
-/// A body is slow if it takes so long for the bytes of a turn: 2 MiB a second. Its wait for the turn is not its fault.
+/// A body is slow if it takes so long for so many bytes: 2 MiB a second. That its door is busy is not its fault.
 const SLOW_AFTER: Duration = Duration::from_millis(125);
+const STEP: usize = 256 << 10;
 /// What a slow body gathers in memory before that goes to its spool.
 const BLOCK: usize = FRAME_PLAIN;
 /// Room for bodies of one block alone. Large ones give theirs back only when a disk has synced, a second apart under load.
@@ -81,8 +81,8 @@ async fn gather_large(
 /// gateway: there the body keeps its room.
 async fn gather_until_in_the_way(core: &Core, dek: &Dek, cutter: &mut Cutter) -> Result<Option<Spool>> {
     loop {
-        match timeout(&*core.host.clock, SLOW_AFTER, cutter.gather_more(TURN_BYTES)).await {
-            Ok(Ok(false)) => core.turns.take(TURN_BYTES).await,
+        match timeout_out_of_line(&*core.host.clock, SLOW_AFTER, cutter.gather_more(STEP)).await {
+            Ok(Ok(false)) => {}
             Ok(whole) => return whole.map(|_| None),
             Err(_) if core.writes.is_short() && !core.copies.disk().fill().under_reserve => break,
             Err(_) => {}

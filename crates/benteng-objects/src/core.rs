@@ -28,7 +28,6 @@ use crate::seats::Seats;
 use crate::spool::Spools;
 use crate::stragglers::Stragglers;
 use crate::strays::Strays;
-use crate::turns::Turns;
 use crate::wire::{Report, Vitals};
 
 /// The object layer of one node.
@@ -55,7 +54,6 @@ pub(crate) struct Core {
     pub(crate) reads: Budget,
     /// Pieces of more than one frame that wait in connections.
     pub(crate) downloads: Budget,
-    pub(crate) turns: Turns,
     pub(crate) listings: Budget,
     pub(crate) limits: Limits,
     /// Those in force; `limits` has the ones of the start.

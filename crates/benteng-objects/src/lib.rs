@@ -78,7 +78,6 @@ mod stragglers; // holders that are slower than the others
 mod strays; // chunks of groups that moved away
 mod sweep; // orphans, strays, missing copies
 mod tend; // in step with the site
-mod turns; // large bodies let the node's other tasks run
 mod upload; // multipart uploads
 mod wire; // what stores ask each other
 mod write; // the write path

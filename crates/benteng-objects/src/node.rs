@@ -41,7 +41,6 @@ use crate::status::{hangs, waits_for_room};
 use crate::stragglers::Stragglers;
 use crate::strays::Strays;
 use crate::tend::Own;
-use crate::turns::Turns;
 use crate::{Error, Objects, Result, admit, elsewhere, loops, opening};
 
 /// Changes the sizes of a Raft group.
@@ -219,7 +218,6 @@ impl Node {
             spools: Spools::new(dir.join("spool")),
             reads: Budget::new("reads", limits.read_bytes, limits.admission),
             downloads: Budget::new("downloads", limits.read_bytes, limits.admission),
-            turns: Turns::new(host.clone(), limits.workers, limits.admission),
             listings: Budget::new("listings", limits.workers, limits.admission),
             rates: Mutex::new(limits.rates),
             limits,

@@ -172,8 +172,7 @@ impl Reading {
 
     /// The rest as a stream; after an error it ends.
     pub(crate) fn into_stream(self) -> BodyOut {
-        let turns = (self.consumer == Consumer::Client).then(|| self.core.turns.clone());
-        let body: BodyOut = Box::pin(futures::stream::unfold(Some(self), |reading| async move {
+        Box::pin(futures::stream::unfold(Some(self), |reading| async move {
             let mut reading = reading?;
             match reading.next().await {
                 Ok(Some(bytes)) => Some((Ok(bytes), Some(reading))),
@@ -184,10 +183,6 @@ impl Reading {
                     Some((Err(e), None))
                 }
             }
-        }));
-        match turns {
-            Some(turns) => Box::pin(turns.of(body)),
-            None => body,
-        }
+        }))
     }
 }
