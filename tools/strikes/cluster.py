@@ -226,6 +226,14 @@ class Cluster:
                 return json.loads(done.stdout)
         return {}
 
+    def metrics(self, node, timeout=90):
+        """A node's figures, by name with labels."""
+        asked = urllib.request.Request(f"{self.env[f'BENTENG_NODE_{node}_HTTP_URL']}/metrics",
+                                       headers={"Authorization": f"Bearer {self.env['BENTENG_ADMIN_TOKEN']}"})
+        with urllib.request.urlopen(asked, timeout=timeout, context=self.tls) as answer:
+            lines = [line.rsplit(" ", 1) for line in answer.read().decode().splitlines() if line.startswith("benteng_")]
+        return {name: float(value) for name, value in lines}
+
     def wait(self, what, seconds, done, *nodes):
         """Waits until `done()`; gives up the whole run otherwise, or if one of `nodes` ends meanwhile."""
         until = time.monotonic() + seconds

@@ -1,6 +1,6 @@
 """All states of the directed links between three nodes: who leads in which term, and how soon writes resume."""
 
-import threading, time, urllib.request
+import threading, time
 
 from .cluster import Cluster
 from .load import Load
@@ -21,16 +21,12 @@ class Terms:
             thread.start()
 
     def watch(self, node):
-        url = f"{self.cluster.env[f'BENTENG_NODE_{node}_HTTP_URL']}/metrics"
-        asked = urllib.request.Request(url, headers={"Authorization": f"Bearer {self.cluster.env['BENTENG_ADMIN_TOKEN']}"})
         while not self.over.is_set():
             try:
-                with urllib.request.urlopen(asked, timeout=2, context=self.cluster.tls) as answer:
-                    text = answer.read().decode()
+                values = self.cluster.metrics(node, timeout=2)
             except OSError:
-                text = ""
-            values = dict(line.rsplit(" ", 1) for line in text.splitlines() if line.startswith("benteng_raft_"))
-            if term := int(float(values.get("benteng_raft_leads_in_term", 0))):
+                values = {}
+            if term := int(values.get("benteng_raft_leads_in_term", 0)):
                 self.seen.setdefault(term, set()).add(node)
             time.sleep(0.2)
 
