@@ -156,8 +156,8 @@ fn raise_descriptors(connections: u32) {
         }
         Ok(hard)
     });
-    // S3 and HTTP, the tables of the ordered store, and journals, peers and queries.
-    let wanted = 2 * u64::from(connections) + 2048;
+    // Six doors take so many. Then SQL and peers, the tables of the ordered store, journals and queries.
+    let wanted = 6 * u64::from(connections) + 4096;
     match raised {
         Ok(most) if most >= wanted => {}
         Ok(most) => tracing::warn!(

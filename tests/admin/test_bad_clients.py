@@ -7,6 +7,7 @@ import socket
 import threading
 import time
 
+import psycopg
 import pytest
 from processes import Site, until
 
@@ -65,6 +66,23 @@ def test_i7_two_thousand_idle_connections_lock_nobody_out(site, say):
         for link in idle:
             link.close()
     until("room", lambda: first.is_ready())
+
+
+STARTUP = b"\0\0\0\x12\0\3\0\0user\0ani\0\0"
+
+
+@pytest.mark.parametrize("say", [b"", STARTUP], ids=["silent", "a user's name"])
+def test_i7_strangers_keep_no_analyst_out_and_push_none_out(site, say):
+    first = site.nodes["first"]
+    login = dict(host="127.0.0.1", port=first.ports["sql"], dbname="benteng", user="ani", password=site.env["BENTENG_ADMIN_PASSWORD"])
+    with psycopg.connect(**login, autocommit=True) as earlier:
+        idle = connect(first, "sql", IDLE, say)
+        try:
+            with psycopg.connect(**login, autocommit=True, connect_timeout=50) as later:
+                assert [session.execute("SELECT 1").fetchone() for session in (earlier, later)] == [(1,), (1,)]
+        finally:
+            for link in idle:
+                link.close()
 
 
 @pytest.mark.parametrize("header", ["", "Authorization: AWS nobody:wrong\r\n"], ids=["unsigned", "refused"])

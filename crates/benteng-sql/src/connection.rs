@@ -19,7 +19,7 @@ use pgwire::messages::response::{CommandComplete, EmptyQueryResponse, ReadyForQu
 use tokio::sync::watch;
 
 use crate::catalog::SharedSettings;
-use crate::door::{Door, Seat, told_to_stop};
+use crate::door::{Door, Place, told_to_stop};
 use crate::error::SqlError;
 use crate::output::{Output, Shown};
 use crate::portal::{self, Names};
@@ -96,7 +96,7 @@ pub(crate) struct Connection {
     /// An error in the extended protocol: messages are passed over until Sync.
     skipping: bool,
     entry: Entry,
-    _seat: Seat,
+    _place: Place,
     wire: Option<Wire>,
 }
 
@@ -107,7 +107,7 @@ impl Connection {
         session: LakeSession,
         settings: SharedSettings,
         entry: Entry,
-        seat: Seat,
+        place: Place,
     ) -> Connection {
         let connection = Connection {
             door,
@@ -120,7 +120,7 @@ impl Connection {
             names: Names::default(),
             skipping: false,
             entry,
-            _seat: seat,
+            _place: place,
             wire: None,
         };
         connection.apply_settings();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Fut, Host, Listener, Slices, Task, random_array, sleep, timeout};
+use benteng_host::{Fut, Host, Listener, Seat, Seats, Slices, Task, random_array, sleep, timeout};
 use benteng_identity::{Identity, Principal, Scram};
 use benteng_lake::Lake;
 use datafusion::execution::context::SessionContext;
@@ -18,8 +18,8 @@ use crate::sessions::Sessions;
 use crate::wire::Socket;
 use crate::{catalog, startup};
 
-/// Sockets beyond the bound of connections: refusals and cancel requests need one.
-const SPARE: usize = 64;
+/// Sockets beyond the bound of sessions, for logins and cancel requests. One more takes the seat of the oldest of those.
+const SPARE: usize = 1024;
 /// How long `stop` waits for connections to say goodbye.
 const GOODBYE: Duration = Duration::from_secs(5);
 
@@ -46,7 +46,7 @@ pub struct Options {
     pub listen: String,
     /// TLS, which every login must then use; `None`: plain only.
     pub tls: Option<Arc<ServerConfig>>,
-    /// Connections at once; further ones are told 53300.
+    /// Sessions at once; further ones are told 53300 when they have proven who they are.
     pub max_connections: usize,
     /// Bytes of the longest message of a client, its SQL text included.
     pub message_bytes: usize,
@@ -99,26 +99,26 @@ pub(crate) struct Door {
     pub(crate) sessions: Arc<Sessions>,
     /// What unknown users are shown derives from it; of this process.
     pub(crate) decoy_secret: [u8; 32],
-    /// Connections that have logged in, or do so.
-    seats: AtomicUsize,
+    /// Connections that have logged in.
+    places: AtomicUsize,
 }
 
 impl Door {
-    /// A place among the connections; `None`: all are taken.
-    pub(crate) fn seat(self: &Arc<Door>) -> Option<Seat> {
+    /// A place among the sessions; `None`: all are taken.
+    pub(crate) fn place(self: &Arc<Door>) -> Option<Place> {
         let free = |n: usize| (n < self.options.max_connections).then_some(n + 1);
-        self.seats.fetch_update(Ordering::Relaxed, Ordering::Relaxed, free).ok()?;
+        self.places.fetch_update(Ordering::Relaxed, Ordering::Relaxed, free).ok()?;
         metrics::gauge!("benteng_sql_sessions").increment(1.0);
-        Some(Seat(Arc::clone(self)))
+        Some(Place(Arc::clone(self)))
     }
 }
 
-/// A place among the connections.
-pub(crate) struct Seat(Arc<Door>);
+/// A place among the sessions.
+pub(crate) struct Place(Arc<Door>);
 
-impl Drop for Seat {
+impl Drop for Place {
     fn drop(&mut self) {
-        self.0.seats.fetch_sub(1, Ordering::Relaxed);
+        self.0.places.fetch_sub(1, Ordering::Relaxed);
         metrics::gauge!("benteng_sql_sessions").decrement(1.0);
     }
 }
@@ -155,7 +155,7 @@ impl PgDoor {
             template,
             options,
             sessions: Arc::default(),
-            seats: AtomicUsize::new(0),
+            places: AtomicUsize::new(0),
         });
         let accepting = host.tasks.spawn("sql door", accept(door, listener, stopping));
         tracing::info!(%addr, "sql door open");
@@ -181,10 +181,10 @@ impl PgDoor {
 fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Receiver<bool>) -> Fut<()> {
     Box::pin(async move {
         let (mut stop, slices) = (stopping.clone(), Slices::new(&door.host, "sql"));
+        let seats = Seats::new(door.options.max_connections + SPARE);
         // Each client's task is owned here: dropping the set ends them all.
         let mut clients: FuturesUnordered<Task> = FuturesUnordered::new();
         loop {
-            let room = clients.len() < door.options.max_connections + SPARE;
             tokio::select! {
                 biased;
                 () = told_to_stop(&mut stop) => break,
@@ -193,9 +193,11 @@ fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Rec
                         tracing::error!(error = %e, "sql connection failed");
                     }
                 }
-                accepted = listener.accept(), if room => match accepted {
+                accepted = listener.accept() => match accepted {
                     Ok((socket, peer)) => {
-                        let client = serve(Arc::clone(&door), socket, peer, stopping.clone());
+                        // Never for long: sessions cannot take all seats.
+                        let seat = seats.take().await;
+                        let client = serve(Arc::clone(&door), seat, socket, peer, stopping.clone());
                         let client = slices.run(None, Box::pin(client));
                         clients.push(door.host.tasks.spawn("sql client", Box::pin(client)));
                         slices.keep_up().await;
@@ -219,11 +221,25 @@ pub(crate) async fn told_to_stop(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-async fn serve(door: Arc<Door>, socket: Socket, peer: String, stopping: watch::Receiver<bool>) {
+async fn serve(
+    door: Arc<Door>,
+    seat: Arc<Seat>,
+    socket: Socket,
+    peer: String,
+    stopping: watch::Receiver<bool>,
+) {
     metrics::counter!("benteng_sql_connections_total").increment(1);
     let login = startup::begin(&door, socket, stopping.clone());
-    match timeout(door.host.clock.as_ref(), door.options.login_timeout, login).await {
+    let begun = tokio::select! {
+        biased;
+        begun = timeout(door.host.clock.as_ref(), door.options.login_timeout, login) => begun,
+        () = seat.asked_to_leave() => {
+            return tracing::info!(peer, stranger = true, "sql login gave its seat to a later one");
+        }
+    };
+    match begun {
         Ok(Some(connection)) => {
+            let _busy = seat.busy();
             tracing::info!(peer, principal = connection.user(), "sql session opened");
             connection.run(stopping).await;
         }

@@ -172,14 +172,15 @@ async fn login(
     if parameters.remove("replication").is_some_and(|v| v != "false" && v != "off" && v != "0") {
         return Err(SqlError::new("0A000", "replication connections are not supported").into());
     }
-    let seat = door.seat().ok_or_else(|| {
+    let login = authenticate(door, wire, &user).await?;
+    // Only now: else anybody could take all of them, by naming a user and saying no more.
+    let place = door.place().ok_or_else(|| {
         SqlError::new(
             "53300",
             format!("the door has its {} connections already", door.options.max_connections),
         )
         .hint("close connections that are not used, or connect to another node")
     })?;
-    let login = authenticate(door, wire, &user).await?;
     if database != CATALOG {
         let e = SqlError::new("3D000", format!("database \"{}\" does not exist", database.escape_debug()));
         return Err(e.hint(format!("the database is called {CATALOG}")).into());
@@ -209,7 +210,7 @@ async fn login(
     ))?;
     wire.put(&ReadyForQuery::new(TransactionStatus::Idle))?;
     wire.flush().await?;
-    Ok(Connection::new(Arc::clone(door), login, session, settings, entry, seat))
+    Ok(Connection::new(Arc::clone(door), login, session, settings, entry, place))
 }
 
 /// SCRAM-SHA-256. Whoever fails learns only that he failed: the answers for a wrong password
