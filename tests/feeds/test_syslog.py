@@ -1,7 +1,9 @@
 """rsyslog forwards in each of its ways, and logger writes by itself."""
 
+import contextlib
 import socket
 import threading
+import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -92,3 +94,17 @@ def test_a_stream_that_never_rests_does_not_keep_its_rows_waiting(door, name, so
         finally:
             ended.set()
             writer.join()
+
+
+def test_many_streams_take_no_room_from_a_datagram(door, name, soon):
+    host, port = door("SYSLOG")
+    with contextlib.ExitStack() as held:
+        streams = [held.enter_context(socket.create_connection((host, int(port)))) for _ in range(300)]
+        datagrams = held.enter_context(socket.socket(type=socket.SOCK_DGRAM))
+        for turn in range(5):
+            for stream in streams:
+                stream.sendall(f"<13>{name}: aliran\n".encode())
+            if turn == 2:
+                datagrams.sendto(f"<13>{name}: datagram".encode(), (host, int(port)))
+            time.sleep(0.1)
+    soon([("aliran", 1500), ("datagram", 1)], "SELECT message, count(*) FROM network.syslog WHERE app = %s GROUP BY 1 ORDER BY 1", name)

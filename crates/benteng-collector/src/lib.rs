@@ -152,9 +152,13 @@ impl Collector {
         }
         let Options { syslog, syslog_tls, tls, flow, trap, offset, .. } = options;
         let Options { trusted, templates, connections_max, .. } = options;
-        let slices = Slices::new(host, "syslog");
+        // Not the outbox of datagrams: those cannot wait, and a sender that can would keep it full.
+        let (outbox, deliver) = Outbox::open("syslog", feeds.clone(), None);
+        let (pieces, gathering) = stream::gather(outbox, offset);
+        tasks.spawn(deliver);
+        tasks.spawn(gathering);
         let streams =
-            |outbox, tls| Streams { outbox, allowed: allowed.clone(), offset, slices: slices.clone(), tls };
+            Streams { pieces, allowed: allowed.clone(), slices: Slices::new(host, "syslog"), tls: None };
         if !syslog.is_empty() {
             let socket = bind("syslog", &syslog).await?;
             // The same port for both: senders are set to one or the other.
@@ -162,7 +166,7 @@ impl Collector {
             let listener =
                 listener.map_err(|source| Error::Listen { key: "syslog", address: syslog, source })?;
             let outbox = open(&mut tasks, "syslog", feeds, &socket);
-            tasks.spawn(stream::accept(listener, streams(outbox.clone(), None), connections_max));
+            tasks.spawn(stream::accept(listener, streams.clone(), connections_max));
             tasks.spawn(udp::listen(socket, Logs::new(offset), outbox, allowed.clone()));
         }
         if !syslog_tls.is_empty() {
@@ -172,10 +176,8 @@ impl Collector {
                 address: syslog_tls,
                 source,
             })?;
-            let (outbox, deliver) = Outbox::open("syslog", feeds.clone(), None);
-            tasks.spawn(deliver);
             let tls = Some(TlsAcceptor::from(tls));
-            tasks.spawn(stream::accept(listener, streams(outbox, tls), connections_max));
+            tasks.spawn(stream::accept(listener, Streams { tls, ..streams }, connections_max));
         }
         if !flow.is_empty() {
             let socket = bind("flow", &flow).await?;
