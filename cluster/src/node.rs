@@ -23,7 +23,6 @@ use benteng_s3::{S3Door, S3Options, TableFiles};
 use benteng_sql::PgDoor;
 use benteng_sql::flight::{self, FlightDoor};
 use futures::future::OptionFuture;
-use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use zeroize::Zeroizing;
 
@@ -245,7 +244,7 @@ fn core_options(
         // A chunk of each of eight gateways at least.
         backlog_bytes: (requests / 3).max(mib(32)),
         read_bytes: requests / 6,
-        workers: Handle::current().metrics().num_workers(),
+        workers: host.tasks.workers(),
         inline: usize::try_from(config.objects.inline_kib).unwrap_or(0) << 10,
         rates: rates(config),
         scrub: Duration::from_secs(u64::from(config.scrub.period_days) * 24 * 3600),
