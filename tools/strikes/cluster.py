@@ -4,7 +4,7 @@ Node numbers are ours and are never used twice; `members` are those that belong 
 node lives in a network namespace of its own on one bridge, so that each direction of each link can be cut.
 """
 
-import ctypes, json, os, re, shutil, signal, ssl, subprocess, threading, time, urllib.request
+import ctypes, itertools, json, os, re, shutil, signal, ssl, subprocess, threading, time, urllib.request
 
 from .ports import free_ports
 
@@ -81,9 +81,10 @@ LIMITS = "[limits]\nkv_cache_mib = 32\nkv_write_buffer_mib = 32\nrequests_mib = 
 
 class Cluster:
     """A site that is formed node by node. `limits`: that section of the configuration; None: the defaults.
-    `tls`: doors speak it on loopback, too, as they do in namespaces."""
+    `tls`: doors speak it on loopback, too, as they do in namespaces. `doors`: those that are open."""
 
-    def __init__(self, binary, folder, netns=False, limits=LIMITS, tls=False):
+    def __init__(self, binary, folder, netns=False, limits=LIMITS, tls=False, doors=DOORS):
+        self.doors = doors
         self.limits = (limits or "") + ("[tls]\nloopback = true\n" if tls else "")
         self.speaks_tls = tls or netns
         self.binary, self.dir, self.ending = binary, folder, threading.Event()
@@ -111,7 +112,7 @@ class Cluster:
         self.made += 1
         node = self.made
         host = self.network.add(node) if self.network else "127.0.0.1"
-        ports = dict(zip(DOORS, (7400, 7401, 7402, 7403, 7404) if self.network else free_ports(len(DOORS))))
+        ports = dict(zip(self.doors, itertools.count(7400) if self.network else free_ports(len(self.doors))))
         self.ports[node] = (host, ports)
         listen = "\n".join(f'{door} = "{host}:{port}"' for door, port in ports.items())
         (self.dir / f"node-{node}.toml").write_text(

@@ -1,21 +1,26 @@
-"""Strangers, who can prove nothing, keep the doors of the leader as busy as they can; an agency goes on writing and reading.
+"""Strangers, who can prove nothing, keep the doors of the leader, or of all nodes, as busy as they can; an agency goes on writing,
+reading and asking by SQL.
 
-The leader stays, and none of the agency's requests fails: through the other nodes, and through the leader's own door.
+The leader stays, no node passes its bound of memory, and none of the agency's requests fails: through the other nodes, and through the leader's own door.
 """
 
-import collections, concurrent.futures, contextlib, resource, selectors, socket, ssl, time
+import collections, concurrent.futures, contextlib, resource, selectors, socket, ssl, subprocess, time
 
 from .bench import begin, end
-from .cluster import Cluster
+from .big import MEMORY_MAX
+from .cluster import DOORS, Cluster
+from .memory import peaks
 
 # Of PUTs, and of GETs.
 SECONDS = 6
+# What a client of PostgreSQL says, and has answered, before TLS.
+SSL_REQUEST = b"\0\0\0\x08\x04\xd2\x16\x2f"
 
 
 def run(binary, folder, options, draw):
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
-    cluster = Cluster(binary, folder, limits=f"[limits]\nworkers = {options.count or 1}\n", tls=True)
+    cluster = Cluster(binary, folder, limits=f"[limits]\nworkers = {options.count or 1}\n", tls=True, doors=(*DOORS, "otlp", "syslog", "syslog_tls"))
     try:
         cluster.form()
         cluster.add()
@@ -23,29 +28,36 @@ def run(binary, folder, options, draw):
         cluster.settle(300)
         breaches, slowest = [], 0
         for mob, count, *doors in MOBS:
-            found, p99 = beside(cluster, mob, count, doors)
+            found, p99 = beside(cluster, mob, count, doors, [cluster.leader()])
             breaches, slowest = breaches + found, max(slowest, p99)
             cluster.settle(300)
-        return f"{len(MOBS)} mobs; through other nodes the 99th percentile was at most {slowest:.0f} ms", breaches
+        for mob, count, *doors in EVERYWHERE:
+            breaches += beside(cluster, mob, count, doors, cluster.nodes)[0]
+            cluster.settle(300)
+        breaches += [f"node {node} took {mib} MiB" for node, mib in peaks(cluster).items() if mib > MEMORY_MAX]
+        return f"{len(MOBS + EVERYWHERE)} mobs; through nodes without one the 99th percentile was at most {slowest:.0f} ms", breaches
     finally:
         cluster.stop()
 
 
-def beside(cluster, mob, count, doors):
-    """The agency's requests beside one mob: the breaches, and the worst 99th percentile through other nodes, in ms."""
-    what = f"{mob.__name__} of {count} at {' and '.join(doors)}"
+def beside(cluster, mob, count, doors, struck):
+    """The agency's requests beside one mob at the nodes `struck`: the breaches, and the worst 99th percentile through other nodes, in ms."""
+    what = f"{mob.__name__} of {count} at {' and '.join(doors)} of {'the leader' if len(struck) == 1 else 'all nodes'}"
     leader, term = cluster.leader(), newest_term(cluster)
-    host, ports = cluster.ports[leader]
+    places = [(door, (host, ports[door])) for host, ports in map(cluster.ports.get, struck) for door in doors]
     ways = {"others": [node for node in cluster.nodes if node != leader], "leader": [leader]}
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        rounds = mob([(host, ports[door]) for door in doors] * count)
+        rounds = mob(places * count)
         next(rounds)
         words = ("--size", "4KiB", "--concurrency", "2", "--seconds", str(SECONDS), "--verify", *cluster.ca(leader))
         ends = {way: pool.submit(end, begin(cluster, "put,get", "--prefix", f"{way}/", *words, nodes=nodes)) for way, nodes in ways.items()}
-        while not all(ended.done() for ended in ends.values()):
+        asked = pool.submit(ask, cluster, leader, ends.values())
+        while not asked.done():
             next(rounds)
         rounds.close()
-    breaches, told, slowest = [], [], 0
+    took, refusals = asked.result()
+    breaches, slowest = [f"{what}, by SQL: {refusal}" for refusal in refusals], 0
+    told = [f"{len(took)} SQL sessions, at most {max(took) * 1000:.0f} ms"]
     for way, ended in ends.items():
         # A bench that finds no bucket gives no report.
         lines, errors = ({}, [ended.exception()]) if ended.exception() else ended.result()
@@ -55,8 +67,21 @@ def beside(cluster, mob, count, doors):
     cluster.wait("the site has a leader", 60, cluster.leader)
     if (now := newest_term(cluster)) != term:
         breaches.append(f"{what}: term {term} became {now}")
-    print(f"{what}: {'; '.join(told)}", flush=True)
+    print(f"{what}: {'; '.join(told)}; {max(peaks(cluster).values())} MiB so far", flush=True)
     return breaches, slowest
+
+
+def ask(cluster, node, others):
+    """Logs in and asks, once a second, until the `others` are done: how many seconds each took, and what failed."""
+    took, refusals = [], []
+    while not took or concurrent.futures.wait(others, timeout=1).not_done:
+        began = time.monotonic()
+        try:
+            cluster.sql(node, "SELECT 1")
+        except (SystemExit, subprocess.TimeoutExpired) as failed:
+            refusals.append(str(failed))
+        took.append(time.monotonic() - began)
+    return took, refusals
 
 
 def newest_term(cluster):
@@ -69,12 +94,12 @@ def trusting():
     return context
 
 
-def requests(addresses):
+def requests(places):
     """Each connection sends requests without waiting for answers, and takes those as they come. Yields after each round."""
     many = b"GET /health/live HTTP/1.1\r\nhost: localhost\r\n\r\n" * 256
     context = trusting()
     with selectors.DefaultSelector() as ready, contextlib.ExitStack() as held:
-        for address in addresses:
+        for _, address in places:
             connection = held.enter_context(context.wrap_socket(socket.create_connection(address)))
             connection.setblocking(False)
             ready.register(connection, selectors.EVENT_READ | selectors.EVENT_WRITE)
@@ -96,30 +121,45 @@ def requests(addresses):
             time.sleep(0.5)
 
 
-def handshakes(addresses):
+def lines(places):
+    """Each connection sends syslog as fast as it is taken. Yields after each round."""
+    many = b"<13>Jan  4 08:00:00 router app: text\n" * 2048
+    with contextlib.ExitStack() as held:
+        connections = [held.enter_context(socket.create_connection(address)) for _, address in places]
+        while True:
+            for connection in connections:
+                with contextlib.suppress(BlockingIOError):
+                    connection.send(many, socket.MSG_DONTWAIT)
+            yield
+            time.sleep(0.5)
+
+
+def handshakes(places):
     """Each connection sends the same first message of TLS, which costs the node a key and a signature; when that has come,
     it begins anew. Yields after each round."""
     out = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
         trusting().wrap_bio(ssl.MemoryBIO(), out).do_handshake()
-    hello, idle = out.read(), collections.deque(addresses)
+    hello, idle = out.read(), collections.deque(places)
     with selectors.DefaultSelector() as ready:
         try:
             while True:
                 while idle:
-                    connection, address = socket.socket(), idle.popleft()
+                    connection, place = socket.socket(), idle.popleft()
+                    door, address = place
                     connection.setblocking(False)
                     connection.connect_ex(address)
-                    ready.register(connection, selectors.EVENT_WRITE, address)
+                    ready.register(connection, selectors.EVENT_WRITE, (place, [SSL_REQUEST] * (door == "sql") + [hello]))
                 for key, events in ready.select(0.1):
+                    place, unsaid = key.data
                     with contextlib.suppress(OSError):
-                        if events & selectors.EVENT_WRITE:
-                            key.fileobj.send(hello)
+                        if unsaid and (events & selectors.EVENT_WRITE or key.fileobj.recv(1)):
+                            key.fileobj.send(unsaid.pop(0))
                             ready.modify(key.fileobj, selectors.EVENT_READ, key.data)
                             continue
                     ready.unregister(key.fileobj)
                     key.fileobj.close()
-                    idle.append(key.data)
+                    idle.append(place)
                 yield
         finally:
             for key in ready.get_map().values():
@@ -128,4 +168,6 @@ def handshakes(addresses):
 
 # What they do, with how many connections, at which doors. A door has 1,024 seats.
 MOBS = ((requests, 900, "s3"), (requests, 900, "http"), (handshakes, 900, "s3"), (handshakes, 3000, "s3"),
-        (handshakes, 900, "http", "flight"), (handshakes, 900, "rpc"))
+        (handshakes, 900, "http", "flight"), (handshakes, 900, "rpc"), (handshakes, 900, "sql"), (handshakes, 3000, "sql"),
+        (handshakes, 900, "otlp", "syslog_tls"), (lines, 900, "syslog"))
+EVERYWHERE = ((requests, 300, "s3", "http"), (handshakes, 150, "s3", "http", "sql", "flight", "rpc", "otlp"))
