@@ -89,6 +89,10 @@ fn describe() {
         "benteng_door_long_waits_total",
         "A connection waited 100 ms or more for its door's time."
     );
+    metrics::describe_counter!(
+        "benteng_door_strangers_turned_out_total",
+        "A connection that had proven nobody was ended, since such ones held too much memory."
+    );
     metrics::describe_gauge!("benteng_memory_resident_bytes", "What the process has in memory.");
     metrics::describe_gauge!("benteng_memory_bound_bytes", "What it is to stay under: limits.memory_mib.");
     metrics::describe_gauge!(

@@ -28,6 +28,7 @@ pub mod real; // the machine itself
 mod seats; // bounded connections of a door
 mod slices; // the connections of a door leave time for the node's other tasks
 pub mod small_file; // written whole, replaced in one step
+mod strangers; // who has proven nothing shares time and memory with his like
 mod tasks; // owned tasks and blocking computation
 mod time; // monotonic and wall clocks
 
@@ -44,6 +45,7 @@ pub use probe::{probe, witness, witnessed};
 pub use random::{Neighbours, Random, random_array, random_u64};
 pub use seats::{AnswerBody, Busy, Seat, Seats};
 pub use slices::{Slices, timeout_out_of_line};
+pub use strangers::Strangers;
 pub use tasks::{Task, TaskFailed, Tasks, compute};
 pub use time::{Clock, Elapsed, Mono, Wall, rest, sleep, timeout};
 
@@ -65,4 +67,6 @@ pub struct Host {
     pub tasks: Arc<dyn Tasks>,
     /// The end of the process.
     pub fate: Arc<dyn Fate>,
+    /// No seam: the share of this machine that strangers have, at all doors together.
+    pub strangers: Strangers,
 }

@@ -24,7 +24,7 @@ pub use random::SystemEntropy;
 pub use rocks::{RocksKv, RocksOptions};
 pub use tasks::TokioTasks;
 
-use crate::Host;
+use crate::{Host, Strangers};
 
 /// The real machine, on the calling tokio runtime.
 pub fn host() -> Host {
@@ -35,5 +35,6 @@ pub fn host() -> Host {
         net: Arc::new(Tcp),
         tasks: Arc::new(TokioTasks::current()),
         fate: Arc::new(ProcessAbort),
+        strangers: Strangers::default(),
     }
 }

@@ -1,13 +1,20 @@
 //! A bounded number of connections to a door (I7). When all seats are taken, whoever has been idle the
-//! longest gives his up: connections that nobody uses lock nobody out.
+//! longest gives his up: connections that nobody uses lock nobody out. A seat also knows whether its client has
+//! proven who he is; if not, he is one of the node's [`Strangers`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::task::{Context, Poll};
 
+use futures::FutureExt;
+use futures::future::{AbortHandle, abortable};
 use http_body::{Body, Frame, SizeHint};
 use tokio::sync::Notify;
+
+use crate::strangers::{CALL_BYTES, CONNECTION_BYTES, Ticket, Watched};
+use crate::{Host, Strangers, Stream};
 
 /// The seats of one door.
 pub struct Seats {
@@ -15,6 +22,10 @@ pub struct Seats {
     state: Mutex<State>,
     /// A seat was given up, one that was in use fell idle, or who was asked to leave began a request.
     changed: Notify,
+    strangers: Strangers,
+    /// As `strangers` count it.
+    door: usize,
+    turned_out: metrics::Counter,
 }
 
 #[derive(Default)]
@@ -28,13 +39,19 @@ struct State {
     leaving: BTreeSet<u64>,
 }
 
-/// One connection's seat; given up when dropped. Idle until [`Seat::busy`] is called.
+/// One connection's seat; given up when dropped. Idle until [`Seat::busy`] is called, and a stranger's until
+/// [`Seat::prove`].
 pub struct Seat {
     seats: Arc<Seats>,
     leave: Arc<Notify>,
+    hang_up: OnceLock<AbortHandle>,
+    ticket: Ticket,
+    /// Changed under the lock of `use_`.
+    proven: AtomicBool,
     use_: Mutex<Use>,
 }
 
+#[derive(Default)]
 struct Use {
     /// Requests under way.
     requests: usize,
@@ -42,6 +59,9 @@ struct Use {
     ended: u64,
     /// The turn in which it fell idle; `None` while it is not.
     idle_since: Option<u64>,
+    /// Bytes that a stranger has sent and that are still held, and the most that they ever were: buffers stay as large.
+    sent: usize,
+    sent_most: usize,
 }
 
 /// A request is under way on this seat until this is dropped.
@@ -56,9 +76,16 @@ pub struct AnswerBody<B> {
 }
 
 impl Seats {
-    /// `max` seats, at least one.
-    pub fn new(max: usize) -> Arc<Seats> {
-        Arc::new(Seats { max: max.max(1), state: Mutex::default(), changed: Notify::new() })
+    /// `max` seats, at least one, at `door`, as metrics name it.
+    pub fn new(host: &Host, door: &'static str, max: usize) -> Arc<Seats> {
+        Arc::new(Seats {
+            max: max.max(1),
+            state: Mutex::default(),
+            changed: Notify::new(),
+            strangers: host.strangers.clone(),
+            door: host.strangers.memory().open(max),
+            turned_out: metrics::counter!("benteng_door_strangers_turned_out_total", "door" => door),
+        })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -87,8 +114,8 @@ impl Seats {
                     state.taken += 1;
                     let (leave, idle_since) = (Arc::new(Notify::new()), state.fall_idle());
                     state.idle.insert(idle_since, leave.clone());
-                    let use_ = Mutex::new(Use { requests: 0, ended: 0, idle_since: Some(idle_since) });
-                    return Arc::new(Seat { seats: self.clone(), leave, use_ });
+                    drop(state);
+                    return self.seat(leave, idle_since);
                 }
                 if asked.is_none_or(|turn| !state.leaving.contains(&turn))
                     && let Some((turn, leave)) = state.idle.pop_first()
@@ -100,6 +127,19 @@ impl Seats {
             }
             changed.await;
         }
+    }
+
+    fn seat(self: &Arc<Seats>, leave: Arc<Notify>, idle_since: u64) -> Arc<Seat> {
+        let seat = Arc::new(Seat {
+            seats: self.clone(),
+            leave,
+            hang_up: OnceLock::new(),
+            ticket: self.strangers.memory().ticket(self.door),
+            proven: AtomicBool::new(false),
+            use_: Mutex::new(Use { idle_since: Some(idle_since), ..Use::default() }),
+        });
+        seat.count(seat.use_());
+        seat
     }
 }
 
@@ -147,6 +187,93 @@ impl Seat {
     pub async fn asked_to_leave(&self) {
         self.leave.notified().await;
     }
+
+    /// The connection's `socket`. What a stranger sends on it counts as held.
+    pub fn watch(self: &Arc<Seat>, socket: Box<dyn Stream>) -> Box<dyn Stream> {
+        Box::new(Watched { socket, seat: self.clone() })
+    }
+
+    /// The same `connection`, which is dropped if strangers hold too much, it is one of theirs, and no request is under way.
+    /// Once for a seat.
+    pub fn serve<F: Future<Output = ()>>(&self, connection: F) -> impl Future<Output = ()> + use<F> {
+        let (connection, hang_up) = abortable(connection);
+        self.hang_up.get_or_init(|| hang_up);
+        connection.map(drop)
+    }
+
+    /// Its client has proven who he is.
+    pub fn prove(&self) {
+        if !self.is_proven() {
+            let _own = self.use_();
+            self.proven.store(true, Ordering::Relaxed);
+            self.seats.strangers.memory().forget(self.ticket);
+        }
+    }
+
+    /// A request is answered that has proven nobody, and no other is under way. Whoever came before: a proxy brings all kinds.
+    pub fn answered_a_stranger(self: &Arc<Seat>) {
+        let mut own = self.use_();
+        self.proven.store(false, Ordering::Relaxed);
+        own.sent = 0;
+        self.count(own);
+    }
+
+    /// The connection holds so many `bytes` more for a request. Only a stranger's are counted.
+    pub fn holds(&self, bytes: usize) {
+        if bytes == 0 || self.is_proven() {
+            return;
+        }
+        let mut own = self.use_();
+        own.sent = own.sent.saturating_add(bytes);
+        if own.sent > own.sent_most {
+            own.sent_most = own.sent;
+            self.seats.strangers.memory().weigh(self.ticket, own.weight());
+            drop(own);
+            self.seats.strangers.make_room();
+        }
+    }
+
+    /// As [`Seat::holds`], for a call of HTTP/2: a few bytes on the wire can begin one, with all its `headers` (RFC 7541).
+    pub fn holds_call(&self, headers: &http::HeaderMap) {
+        let fields = headers.iter().map(|(name, value)| name.as_str().len() + value.len());
+        self.holds(CALL_BYTES + fields.sum::<usize>());
+    }
+
+    /// What the client has sent so far is held no more.
+    pub fn let_go(&self) {
+        self.use_().sent = 0;
+    }
+
+    pub(crate) fn is_proven(&self) -> bool {
+        self.proven.load(Ordering::Relaxed)
+    }
+
+    /// Counts it among the strangers.
+    fn count(self: &Arc<Seat>, own: MutexGuard<'_, Use>) {
+        self.seats.strangers.memory().enter(self.ticket, own.weight(), Arc::downgrade(self));
+        drop(own);
+        self.seats.strangers.make_room();
+    }
+
+    /// Ends a stranger's connection. A request that is under way is its last one, and counts again when it has ended.
+    pub(crate) fn turn_out(&self) {
+        let own = self.use_();
+        if self.is_proven() {
+            return;
+        }
+        self.seats.turned_out.increment(1);
+        match self.hang_up.get() {
+            Some(hang_up) if own.requests == 0 => hang_up.abort(),
+            _ => self.leave.notify_one(),
+        }
+    }
+}
+
+impl Use {
+    /// Bytes that it is taken to hold, if it is a stranger's: buffers grow by doubling.
+    fn weight(&self) -> usize {
+        CONNECTION_BYTES + 2 * self.sent_most
+    }
 }
 
 impl Busy {
@@ -188,12 +315,16 @@ impl Drop for Busy {
             own.idle_since = Some(turn);
             drop(state);
             self.seat.seats.changed.notify_one();
+            if !self.seat.is_proven() {
+                self.seat.count(own);
+            }
         }
     }
 }
 
 impl Drop for Seat {
     fn drop(&mut self) {
+        self.seats.strangers.memory().forget(self.ticket);
         let idle_since = self.use_().idle_since.take();
         let mut state = self.seats.state();
         state.taken = state.taken.saturating_sub(1);
@@ -207,74 +338,4 @@ impl Drop for Seat {
 }
 
 #[cfg(test)]
-mod tests {
-    use futures::FutureExt;
-
-    use super::*;
-
-    /// Whether a future is ready without any help.
-    fn ready<T>(future: impl Future<Output = T>) -> Option<T> {
-        future.now_or_never()
-    }
-
-    #[tokio::test]
-    async fn i7_the_longest_idle_connection_gives_its_seat_up() {
-        let seats = Seats::new(2);
-        let first = seats.take().await;
-        let second = seats.take().await;
-        // The first was used last: the second has been idle for longer.
-        drop(first.busy());
-        let mut third = Box::pin(seats.take());
-        assert!(ready(third.as_mut()).is_none());
-        assert!(ready(second.asked_to_leave()).is_some());
-        assert!(ready(first.asked_to_leave()).is_none(), "one seat is enough");
-        drop(second);
-        let third = ready(third.as_mut()).expect("it gets the seat");
-        assert_eq!(seats.taken(), 2);
-        drop((first, third));
-        assert_eq!((seats.taken(), seats.state().idle.len()), (0, 0));
-    }
-
-    #[tokio::test]
-    async fn i7_the_next_is_asked_if_the_first_has_begun_a_request() {
-        let seats = Seats::new(2);
-        let (first, second) = (seats.take().await, seats.take().await);
-        let mut third = Box::pin(seats.take());
-        assert!(ready(third.as_mut()).is_none());
-        let _long = first.busy();
-        assert!(ready(third.as_mut()).is_none());
-        assert!(ready(second.asked_to_leave()).is_some());
-        drop(second);
-        assert!(ready(third.as_mut()).is_some());
-        assert!(seats.state().leaving.is_empty());
-    }
-
-    #[tokio::test]
-    async fn i7_requests_under_way_are_waited_for() {
-        let seats = Seats::new(1);
-        let seat = seats.take().await;
-        let (one, two) = (seat.busy(), seat.busy());
-        let mut next = Box::pin(seats.take());
-        assert!(ready(next.as_mut()).is_none());
-        drop(one);
-        assert!(seat.is_busy() && ready(seat.asked_to_leave()).is_none());
-        drop(two);
-        assert!(ready(next.as_mut()).is_none());
-        assert!(ready(seat.asked_to_leave()).is_some(), "it fell idle while somebody waited");
-        drop(seat);
-        assert!(ready(next.as_mut()).is_some());
-    }
-
-    #[tokio::test]
-    async fn i7_who_is_asked_to_leave_while_a_request_begins_ends_with_it() {
-        let seats = Seats::new(1);
-        let seat = seats.take().await;
-        let mut next = Box::pin(seats.take());
-        assert!(ready(next.as_mut()).is_none());
-        let busy = seat.busy();
-        assert!(ready(seat.asked_to_leave()).is_some() && seat.is_busy());
-        drop(busy);
-        drop(seat);
-        assert!(ready(next.as_mut()).is_some());
-    }
-}
+mod tests;

@@ -4,6 +4,9 @@
 //! A thousand busy connections make that a second, and need no credentials for it. So as many of them run at once as there
 //! are workers, and after a slice the node's other tasks have a round. The others wait in lines, by what their requests
 //! cost, and each line gets as much time as any other (start-time fair queueing: Goyal, Vin and Cheng, SIGCOMM 1996).
+//!
+//! A door's own slices are for clients who have proven who they are. Strangers stand in no line with those, and have one
+//! door's worth of slices at all doors together (decision 0064).
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -29,6 +32,8 @@ const RUNS_MAX: u32 = 8;
 const FIRST_RUNS_MAX: u32 = RUNS_MAX + 6;
 /// The line of those who have not had an answer yet: handshakes wait for each other.
 const NEW: usize = WEIGHTS.len() + 1;
+/// Of a door, in one pool.
+const LINES: usize = NEW + 1;
 /// While so many stand in that line, further ones are left in the system's queue.
 const NEW_MAX: usize = 32;
 /// A wait that operators are told of.
@@ -41,19 +46,31 @@ tokio::task_local! {
 
 /// The time of one door. Cheap to clone.
 #[derive(Clone)]
-pub struct Slices(Arc<Shared>);
+pub struct Slices(Arc<Door>);
 
-struct Shared {
+struct Door {
+    proven: Lines,
+    strangers: Lines,
+}
+
+/// Those of one door in a pool.
+struct Lines {
+    pool: Arc<Pool>,
+    first: usize,
+    long_waits: metrics::Counter,
+}
+
+/// A slice for each worker, and who waits for one.
+pub(crate) struct Pool {
     clock: Arc<dyn Clock>,
     tasks: Arc<dyn Tasks>,
-    long_waits: metrics::Counter,
     state: Mutex<State>,
 }
 
 struct State {
     /// Of each slice that nobody has, how much is used. While there is one, all lines are empty.
     free: Vec<Duration>,
-    lines: [Line; NEW + 1],
+    lines: Vec<Line>,
     /// Virtual time at which the last run began: a line that was empty has saved nothing.
     now: Duration,
 }
@@ -68,25 +85,28 @@ struct Line {
 impl Slices {
     /// For the connections of `door`, as metrics name it.
     pub fn new(host: &Host, door: &'static str) -> Slices {
-        let free = vec![Duration::ZERO; host.tasks.workers()];
-        Slices(Arc::new(Shared {
-            clock: host.clock.clone(),
-            tasks: host.tasks.clone(),
-            long_waits: metrics::counter!("benteng_door_long_waits_total", "door" => door),
-            state: Mutex::new(State { free, lines: Default::default(), now: Duration::ZERO }),
+        let lines = |pool: Arc<Pool>, who: &'static str| {
+            let long_waits = metrics::counter!("benteng_door_long_waits_total", "door" => door, "who" => who);
+            Lines { first: pool.state().add_lines(), pool: pool.clone(), long_waits }
+        };
+        Slices(Arc::new(Door {
+            proven: lines(Pool::new(host), "proven"),
+            strangers: lines(host.strangers.time(|| Pool::new(host)), "strangers"),
         }))
     }
 
     /// For whoever accepts, between two connections: waits for the new ones while they are many. Else a flood of handshakes
     /// would take all seats, and each client would lose his before his own was done.
     pub async fn keep_up(&self) {
-        if self.0.state().lines[NEW].waiting.len() >= NEW_MAX {
-            self.0.take(NEW, &mut Duration::default()).await;
+        let lines = &self.0.strangers;
+        if lines.pool.state().lines[lines.first + NEW].waiting.len() >= NEW_MAX {
+            lines.take(NEW, &mut Duration::default()).await;
         }
     }
 
-    /// The same `connection`, in slices; its `seat`, if it has one, tells where its requests end. It must be polled whenever
-    /// it is woken, as a task is, and not from within another connection of this door: else the others wait for it.
+    /// The same `connection`, in slices; its `seat` tells whose it is and where its requests end. Without one it is a
+    /// stranger's. It must be polled whenever it is woken, as a task is, and not from within another connection: else the
+    /// others wait for it.
     ///
     /// Cancellation: its place or its slice goes to the next.
     pub fn run<F>(
@@ -97,17 +117,18 @@ impl Slices {
     where
         F: Future + Unpin,
     {
-        let shared = self.0.clone();
+        let door = self.0.clone();
         async move {
             let (mut habit, mut waited, mut _pause) = (Habit::default(), Duration::ZERO, None);
             loop {
-                let line = habit.line();
-                let mut slice = shared.take(line, &mut waited).await;
-                let began = shared.clock.now();
+                let proven = seat.as_deref().is_some_and(Seat::is_proven);
+                let (lines, line) = (if proven { &door.proven } else { &door.strangers }, habit.line());
+                let mut slice = lines.take(line, &mut waited).await;
+                let began = lines.pool.clock.now();
                 let polled =
                     poll_fn(|cx| Poll::Ready(WAITED.sync_scope(waited, || connection.poll_unpin(cx)))).await;
-                let ran = shared.clock.now().since(began).min(SLICE * SLICES_MAX);
-                slice.charge(line, ran);
+                let ran = lines.pool.clock.now().since(began).min(SLICE * SLICES_MAX);
+                slice.charge(lines.first + line, ran);
                 if let Poll::Ready(output) = polled {
                     return output;
                 }
@@ -116,7 +137,7 @@ impl Slices {
                     drop(slice);
                 } else {
                     // A task of its own: a connection that wakes itself is back before the runtime has looked at its sockets.
-                    _pause = Some(shared.tasks.spawn("pause", Box::pin(slice.pause())));
+                    _pause = Some(lines.pool.tasks.spawn("pause", Box::pin(slice.pause())));
                 }
                 futures::pending!();
             }
@@ -141,26 +162,35 @@ pub async fn timeout_out_of_line<F: Future>(
     }
 }
 
-impl Shared {
+impl Pool {
+    fn new(host: &Host) -> Arc<Pool> {
+        let free = vec![Duration::ZERO; host.tasks.workers()];
+        let state = Mutex::new(State { free, lines: Vec::new(), now: Duration::ZERO });
+        Arc::new(Pool { clock: host.clock.clone(), tasks: host.tasks.clone(), state })
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
 
+impl Lines {
     /// The next slice for `line`; adds to `waited` how long that took.
-    async fn take(self: &Arc<Shared>, line: usize, waited: &mut Duration) -> Slice {
+    async fn take(&self, line: usize, waited: &mut Duration) -> Slice {
+        let pool = &self.pool;
         loop {
             let handed = {
-                let mut state = self.state();
+                let mut state = pool.state();
                 if let Some(used) = state.free.pop() {
-                    return Slice { of: Some(self.clone()), used, last: None };
+                    return Slice { of: Some(pool.clone()), used, last: None };
                 }
                 let (hand, handed) = oneshot::channel();
-                state.lines[line].waiting.push_back(hand);
+                state.lines[self.first + line].waiting.push_back(hand);
                 handed
             };
-            let since = self.clock.now();
+            let since = pool.clock.now();
             if let Ok(slice) = handed.await {
-                let wait = self.clock.now().since(since);
+                let wait = pool.clock.now().since(since);
                 *waited += wait;
                 if wait >= LONG_WAIT {
                     self.long_waits.increment(1);
@@ -172,6 +202,13 @@ impl Shared {
 }
 
 impl State {
+    /// For one more door; returns the first.
+    fn add_lines(&mut self) -> usize {
+        let first = self.lines.len();
+        self.lines.resize_with(first + LINES, Line::default);
+        first
+    }
+
     fn charge(&mut self, line: usize, ran: Duration) {
         self.now = self.now.max(self.lines[line].served);
         self.lines[line].served = self.now + ran;
@@ -186,7 +223,7 @@ impl State {
 
 /// The right to run. Dropped, it goes to the next.
 struct Slice {
-    of: Option<Arc<Shared>>,
+    of: Option<Arc<Pool>>,
     used: Duration,
     /// The line of whoever ran, and how long.
     last: Option<(usize, Duration)>,
@@ -209,15 +246,15 @@ impl Slice {
 
 impl Drop for Slice {
     fn drop(&mut self) {
-        let Some(shared) = self.of.take() else { return };
+        let Some(pool) = self.of.take() else { return };
         loop {
-            let mut state = shared.state();
+            let mut state = pool.state();
             if let Some((line, ran)) = self.last.take() {
                 state.charge(line, ran);
             }
             let Some(next) = state.next() else { return state.free.push(self.used) };
             drop(state);
-            match next.send(Slice { of: Some(shared.clone()), used: self.used, last: None }) {
+            match next.send(Slice { of: Some(pool.clone()), used: self.used, last: None }) {
                 Ok(()) => return,
                 // It has left. In a loop, not by that slice's drop: a thousand may have.
                 Err(mut unwanted) => unwanted.of = None,

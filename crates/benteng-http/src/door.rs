@@ -34,6 +34,8 @@ const GRACE: Duration = Duration::from_secs(5);
 const ALIVE_EVERY: Duration = Duration::from_secs(60);
 /// gRPC: calls of one connection at one time; further ones wait at the client.
 pub(crate) const CALLS_MAX: u32 = 32;
+/// Bytes of a request's line and headers, and of what is read ahead of a body. As at the S3 door.
+const BUFFER_BYTES: usize = 64 << 10;
 /// gRPC: bytes of headers of a call.
 const HEADERS_MAX: u32 = 16 << 10;
 /// gRPC: bytes of a call, and of all calls of a connection, that are taken before anybody has read them.
@@ -103,7 +105,7 @@ impl HttpDoor {
             TlsAcceptor::from(Arc::new(config))
         });
         let (closing, closed) = watch::channel(false);
-        let seats = Seats::new(connections_max);
+        let seats = Seats::new(host, key, connections_max);
         let shared = Shared { speaks, router, tls, seats, closed, clock: host.clock.clone() };
         let accepting = accept(listener, Slices::new(host, key), shared);
         let accepting = host.tasks.spawn("http door", Box::pin(accepting));
@@ -154,8 +156,8 @@ async fn accept(mut listener: Box<dyn Listener>, slices: Slices, shared: Shared)
                         () = closes(&mut closed) => break,
                         seat = shared.seats.take() => seat,
                     };
-                    let connection = Box::pin(serve(stream, seat.clone(), shared.clone()));
-                    connections.spawn(slices.run(Some(seat), connection));
+                    let connection = Box::pin(serve(seat.watch(stream), seat.clone(), shared.clone()));
+                    connections.spawn(seat.serve(slices.run(Some(seat.clone()), connection)));
                     slices.keep_up().await;
                 }
                 Err(error) => {
@@ -209,13 +211,17 @@ async fn talk<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
     shared: Shared,
 ) {
     let Shared { speaks, router, closed, .. } = shared;
-    let (stream, service) =
-        (TokioIo::new(stream), Answering { router: TowerToHyperService::new(router), seat: seat.clone() });
+    let (stream, service) = (
+        TokioIo::new(stream),
+        Answering { router: TowerToHyperService::new(router), seat: seat.clone(), speaks },
+    );
     let ended = match speaks {
         Speaks::Http => {
             let connection = http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEADERS_WITHIN)
+                .max_buf_size(BUFFER_BYTES)
+                .max_header_size(BUFFER_BYTES)
                 .serve_connection(stream, service);
             until_end(connection, http1::Connection::graceful_shutdown, &seat, closed).await
         }
@@ -290,6 +296,7 @@ pub(crate) struct Visit {
 impl Visit {
     /// Keeps the seat until the answer is sent.
     pub(crate) fn keep(&self) {
+        self.seat.prove();
         self.kept.get_or_init(|| self.seat.busy());
     }
 }
@@ -298,6 +305,7 @@ impl Visit {
 struct Answering {
     router: TowerToHyperService<Router>,
     seat: Arc<Seat>,
+    speaks: Speaks,
 }
 
 impl Service<hyper::Request<Incoming>> for Answering {
@@ -308,12 +316,19 @@ impl Service<hyper::Request<Incoming>> for Answering {
     fn call(&self, mut request: hyper::Request<Incoming>) -> Self::Future {
         // Idle anew: all others that are idle go first.
         drop(self.seat.busy());
+        let one_at_a_time = matches!(self.speaks, Speaks::Http);
+        if !one_at_a_time {
+            self.seat.holds_call(request.headers());
+        }
         let visit = Arc::new(Visit { seat: self.seat.clone(), kept: OnceLock::new() });
         request.extensions_mut().insert(visit.clone());
         let answering = self.router.call(request);
         Box::pin(async move {
             let answer = answering.await?;
             if visit.kept.get().is_none() {
+                if one_at_a_time {
+                    visit.seat.answered_a_stranger();
+                }
                 return Ok(answer);
             }
             Ok(answer.map(|body| Body::new(visit.seat.busy().until_sent(body))))

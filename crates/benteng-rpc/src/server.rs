@@ -44,7 +44,8 @@ pub(crate) async fn listen(core: Arc<Core>, addr: &str) -> Result<Server> {
 
 async fn accept_loop(core: Arc<Core>, mut listener: Box<dyn Listener>) {
     let mut connections: FuturesUnordered<Task> = FuturesUnordered::new();
-    let (seats, slices) = (Seats::new(core.limits.connections), Slices::new(&core.host, "rpc"));
+    let (seats, slices) =
+        (Seats::new(&core.host, "rpc", core.limits.connections), Slices::new(&core.host, "rpc"));
     loop {
         tokio::select! {
             biased;
@@ -94,7 +95,7 @@ async fn serve_stream(
     stream: Box<dyn Stream>,
     from: String,
 ) {
-    let greeting = slices.run(None, Box::pin(greet(&core, stream, &from)));
+    let greeting = slices.run(None, Box::pin(greet(&core, seat.watch(stream), &from)));
     let greeted = tokio::select! {
         biased;
         greeted = timeout(&*core.host.clock, core.limits.dial, greeting) => greeted,
@@ -105,6 +106,7 @@ async fn serve_stream(
     };
     let failed = match greeted {
         Ok(Ok((stream, node, lane))) => {
+            seat.prove();
             let _busy = seat.busy();
             serve_link(core, stream, node, lane).await;
             return;

@@ -115,7 +115,7 @@ impl S3Door {
         let addr = listener.local_addr();
         let (stop, stopping) = watch::channel(false);
         let (clock, stop_within) = (Arc::clone(&host.clock), options.stop_within);
-        let seats = Seats::new(options.connections_max);
+        let seats = Seats::new(&host, "s3", options.connections_max);
         let serving = Serving { host: host.clone(), front: Arc::new(front), options, stopping, seats };
         let accept = host.tasks.spawn("s3 accept", Box::pin(accept(listener, serving)));
         tracing::info!(%addr, "S3 door is open");
@@ -170,8 +170,8 @@ async fn accept(mut listener: Box<dyn Listener>, serving: Serving) {
                         () = stopped(&mut stopping) => break,
                         seat = serving.seats.take() => seat,
                     };
-                    let run = Box::pin(connection(stream, peer, seat.clone(), serving.clone()));
-                    let run = Box::pin(slices.run(Some(seat), run));
+                    let run = Box::pin(connection(seat.watch(stream), peer, seat.clone(), serving.clone()));
+                    let run = Box::pin(seat.serve(slices.run(Some(seat.clone()), run)));
                     connections.push(serving.host.tasks.spawn("s3 connection", run));
                     #[allow(clippy::cast_precision_loss)] // counts of connections are small
                     metrics::gauge!("benteng_s3_connections").set(serving.seats.taken() as f64);

@@ -87,13 +87,16 @@ impl Front {
         let (parts, incoming) = request.into_parts();
         let waits = parts.headers.contains_key(EXPECT);
         let intake = Intake::new(incoming, Arc::clone(&self.host.clock), self.idle);
-        let serve = self.serve(parts, &intake, &note);
+        let serve = self.serve(parts, &intake, &note, &seat);
         let served = AssertUnwindSafe(serve).catch_unwind().await.unwrap_or_else(|_| Err(panicked()));
         let (response, call, late) = served.unwrap_or_else(|error| (render(error), None, None));
         // How long the rest of a body takes is up to its sender: no stranger holds a seat by that (I7).
         let proven = call.as_ref().is_some_and(|call| !call.who.is_anonymous());
         let busy = proven.then_some(busy);
-        let keep = intake.drain(waits).await;
+        let keep = intake.drain(waits, || seat.let_go()).await;
+        if !proven {
+            seat.answered_a_stranger();
+        }
         let busy = busy.unwrap_or_else(|| seat.busy());
         let mut response = self.finish(response, call.as_deref(), note, intake, busy);
         if let Some(late) = late {
@@ -105,7 +108,13 @@ impl Front {
         response
     }
 
-    async fn serve(&self, mut parts: Parts, intake: &Arc<Intake>, note: &Arc<Note>) -> S3Result<Served> {
+    async fn serve(
+        &self,
+        mut parts: Parts,
+        intake: &Arc<Intake>,
+        note: &Arc<Note>,
+        seat: &Seat,
+    ) -> S3Result<Served> {
         let named =
             parts.headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default().to_owned();
         let bucket = self.hosts.bucket(&named);
@@ -116,6 +125,9 @@ impl Front {
             sign::verify(&parts, &pairs, bucket.as_deref(), self.keys.as_ref(), &self.signing, now).await?;
         note.principal(&verified.who.name);
         let anonymous = verified.who.is_anonymous();
+        if !anonymous {
+            seat.prove();
+        }
         promote(&pairs, &mut parts.headers);
         let path = parts.uri.path();
         let key = if bucket.is_some() {

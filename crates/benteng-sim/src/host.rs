@@ -94,6 +94,7 @@ impl SimHost {
             net: Arc::new(self.net.clone()),
             tasks: Arc::new(self.tasks.clone()),
             fate: Arc::new(SimFate::new(self.gate.clone())),
+            strangers: benteng_host::Strangers::default(),
         }
     }
 

@@ -181,7 +181,7 @@ impl PgDoor {
 fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Receiver<bool>) -> Fut<()> {
     Box::pin(async move {
         let (mut stop, slices) = (stopping.clone(), Slices::new(&door.host, "sql"));
-        let seats = Seats::new(door.options.max_connections + SPARE);
+        let seats = Seats::new(&door.host, "sql", door.options.max_connections + SPARE);
         // Each client's task is owned here: dropping the set ends them all.
         let mut clients: FuturesUnordered<Task> = FuturesUnordered::new();
         loop {
@@ -197,8 +197,8 @@ fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Rec
                     Ok((socket, peer)) => {
                         // Never for long: sessions cannot take all seats.
                         let seat = seats.take().await;
-                        let client = serve(Arc::clone(&door), seat, socket, peer, stopping.clone());
-                        let client = slices.run(None, Box::pin(client));
+                        let client = serve(Arc::clone(&door), seat.clone(), socket, peer, stopping.clone());
+                        let client = seat.serve(slices.run(Some(seat.clone()), Box::pin(client)));
                         clients.push(door.host.tasks.spawn("sql client", Box::pin(client)));
                         slices.keep_up().await;
                     }
@@ -229,7 +229,7 @@ async fn serve(
     stopping: watch::Receiver<bool>,
 ) {
     metrics::counter!("benteng_sql_connections_total").increment(1);
-    let login = startup::begin(&door, socket, stopping.clone());
+    let login = startup::begin(&door, seat.watch(socket), stopping.clone());
     let begun = tokio::select! {
         biased;
         begun = timeout(door.host.clock.as_ref(), door.options.login_timeout, login) => begun,
@@ -239,6 +239,7 @@ async fn serve(
     };
     match begun {
         Ok(Some(connection)) => {
+            seat.prove();
             let _busy = seat.busy();
             tracing::info!(peer, principal = connection.user(), "sql session opened");
             connection.run(stopping).await;

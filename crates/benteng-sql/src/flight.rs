@@ -136,7 +136,7 @@ impl FlightDoor {
             config.alpn_protocols = vec![b"h2".to_vec()];
             TlsAcceptor::from(Arc::new(config))
         });
-        let (seats, limit) = (Seats::new(options.connections_max), options.message_bytes);
+        let (seats, limit) = (Seats::new(&host, "flight", options.connections_max), options.message_bytes);
         let door = Door {
             logins: Logins::new(&host, Box::new(callers), lake.clone(), template, options.login_idle),
             host: host.clone(),

@@ -41,11 +41,13 @@ struct Door {
     worked: Arc<Worked>,
     host: Host,
     slices: Slices,
+    seats: Arc<Seats>,
 }
 
 /// A connection that always has more to do, and how often it has run.
 struct Eager {
     runs: Arc<AtomicU32>,
+    seat: Arc<Seat>,
     _task: Task,
 }
 
@@ -53,19 +55,29 @@ impl Door {
     fn new() -> Door {
         let worked = Arc::new(Worked::default());
         let host = Host { clock: worked.clone(), ..crate::real::host() };
-        Door { slices: Slices::new(&host, "test"), worked, host }
+        Door::of(worked, host)
+    }
+
+    fn of(worked: Arc<Worked>, host: Host) -> Door {
+        Door { slices: Slices::new(&host, "test"), seats: Seats::new(&host, "test", 2000), worked, host }
+    }
+
+    /// Another one of the same node.
+    fn beside(&self) -> Door {
+        Door::of(self.worked.clone(), self.host.clone())
     }
 
     fn open(&self, seat: Option<Arc<Seat>>, connection: impl Future<Output = ()> + Send + 'static) -> Task {
         self.host.tasks.spawn("connection", Box::pin(self.slices.run(seat, Box::pin(connection))))
     }
 
-    /// So many connections, each run of which answers a request that takes `each`.
+    /// So many connections of strangers, each run of which answers a request that takes `each`.
     fn eager(&self, count: usize, each: Duration) -> Vec<Eager> {
         let one = |_| {
             let (worked, runs) = (self.worked.clone(), Arc::new(AtomicU32::new(0)));
             let counted = runs.clone();
-            let seat = Seats::new(1).take().now_or_never().expect("it is free");
+            let seat = self.seats.take().now_or_never().expect("it is free");
+            let own = seat.clone();
             let _task = self.open(
                 Some(seat.clone()),
                 poll_fn(move |cx| {
@@ -76,7 +88,7 @@ impl Door {
                     Poll::Pending
                 }),
             );
-            Eager { runs, _task }
+            Eager { runs, seat: own, _task }
         };
         (0..count).map(one).collect()
     }
@@ -124,6 +136,38 @@ async fn i7_a_few_light_connections_get_as_much_time_as_a_heavy_crowd_and_have_s
     door.work(Duration::from_millis(400)).await;
     let (light, heavy) = (LIGHT * runs(&light).iter().sum(), HEAVY * runs(&crowd).iter().sum());
     assert!(light.abs_diff(heavy) < 10 * HEAVY, "{light:?} and {heavy:?}");
+}
+
+#[tokio::test]
+async fn i7_who_is_proven_waits_with_no_stranger_and_only_while_he_is() {
+    let door = Door::new();
+    let (crowd, user) = (door.eager(500, LIGHT), door.eager(1, LIGHT));
+    let share = async || {
+        // Out of the line that he stands in.
+        door.work(LIGHT * 20_000).await;
+        let _ = (runs(&crowd), runs(&user));
+        door.work(LIGHT * 5000).await;
+        f64::from(runs(&user)[0]) / f64::from(runs(&crowd).iter().sum::<u32>())
+    };
+    assert!(share().await < 0.003, "one of 500");
+    user[0].seat.prove();
+    assert!(share().await > 0.04, "a run in each round, which has a slice of the crowd's");
+    user[0].seat.answered_a_stranger();
+    assert!(share().await < 0.003);
+}
+
+#[tokio::test]
+async fn i7_strangers_at_all_doors_share_the_slices_of_one_and_each_door_has_as_much() {
+    let first = Door::new();
+    let doors: Vec<Door> = (0..6).map(|_| first.beside()).collect();
+    let crowds: Vec<_> = (1..).zip(&doors).map(|(n, door)| door.eager(20 * n, LIGHT)).collect();
+    let most = first.work(LIGHT * 20_000).await;
+    assert!(most <= 2 * SLICE, "{most:?} in one round");
+    let each = || crowds.iter().map(|crowd| runs(crowd).iter().sum()).collect::<Vec<u32>>();
+    each();
+    first.work(LIGHT * 6000).await;
+    let each = each();
+    assert!(each.iter().all(|runs| runs.abs_diff(1000) < 50), "{each:?}");
 }
 
 #[tokio::test]
@@ -188,7 +232,7 @@ async fn a_client_is_not_judged_by_the_time_that_it_stands_in_line() {
         (&mut connection).now_or_never()
     };
     assert_eq!((after(Duration::ZERO), after(6 * HEAVY)), (None, None));
-    let held = door.slices.0.take(0, &mut Duration::default()).await;
+    let held = door.slices.0.strangers.take(0, &mut Duration::default()).await;
     assert_eq!(after(Duration::ZERO), None);
     drop(held);
     assert_eq!((after(1000 * HEAVY), after(3 * HEAVY), after(HEAVY)), (None, None, Some(Err(Elapsed))));
@@ -197,7 +241,7 @@ async fn a_client_is_not_judged_by_the_time_that_it_stands_in_line() {
 #[tokio::test]
 async fn who_leaves_or_panics_keeps_nobody_waiting() {
     let door = Door::new();
-    let held = door.slices.0.take(0, &mut Duration::default()).await;
+    let held = door.slices.0.strangers.take(0, &mut Duration::default()).await;
     let queued = || {
         let mut waiting = Box::pin(door.slices.run(None, std::future::ready(())));
         assert!((&mut waiting).now_or_never().is_none());
@@ -221,7 +265,7 @@ async fn who_leaves_or_panics_keeps_nobody_waiting() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn all_workers_serve_connections_at_once() {
     let door = Door::new();
-    assert_eq!(door.slices.0.state().free.len(), 3);
+    assert_eq!(door.slices.0.strangers.pool.state().free.len(), 3);
     let all = Arc::new(Barrier::new(3));
     let meeting = |_| {
         let all = all.clone();
@@ -233,7 +277,7 @@ async fn all_workers_serve_connections_at_once() {
         yield_now().await;
     }
     drop(crowd);
-    while door.slices.0.state().free.len() != 3 {
+    while door.slices.0.strangers.pool.state().free.len() != 3 {
         yield_now().await;
     }
 }

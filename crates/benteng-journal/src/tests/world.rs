@@ -138,6 +138,7 @@ impl World {
             net: Arc::new(self.clone()),
             tasks: Arc::new(self.clone()),
             fate: Arc::new(self.clone()),
+            strangers: benteng_host::Strangers::default(),
         }
     }
 

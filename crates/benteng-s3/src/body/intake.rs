@@ -93,8 +93,8 @@ impl Intake {
     }
 
     /// Reads what the operation left of the body. Returns whether the connection can be kept.
-    /// `waits`: the client waits for 100 (Continue) before it sends its body.
-    pub(crate) async fn drain(&self, waits: bool) -> bool {
+    /// `waits`: the client waits for 100 (Continue) before it sends its body. `dropped` hears of each piece.
+    pub(crate) async fn drain(&self, waits: bool, dropped: impl Fn()) -> bool {
         if self.broken.load(Ordering::Relaxed) {
             return false;
         }
@@ -112,6 +112,7 @@ impl Intake {
             while let Some(frame) = std::future::poll_fn(|cx| Pin::new(&mut raw).poll_frame(cx)).await {
                 let length = frame.ok()?.data_ref().map_or(0, Bytes::len) as u64;
                 left = left.checked_sub(length)?;
+                dropped();
             }
             Some(())
         };

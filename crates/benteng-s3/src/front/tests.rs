@@ -139,7 +139,7 @@ fn connect_on(host: Host, fake: impl S3) -> DuplexStream {
     let service = hyper::service::service_fn(move |request| {
         let front = Arc::clone(&front);
         async move {
-            let seat = benteng_host::Seats::new(1).take().await;
+            let seat = benteng_host::Seats::new(&benteng_host::real::host(), "s3", 1).take().await;
             Ok::<_, std::convert::Infallible>(front.handle(request, seat).await)
         }
     });

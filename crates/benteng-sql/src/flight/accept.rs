@@ -72,8 +72,8 @@ pub(super) fn accept(mut listener: Box<dyn Listener>, shared: Shared) -> Fut<()>
                             () = told_to_stop(&mut stop) => break,
                             seat = shared.seats.take() => seat,
                         };
-                        let client = Box::pin(serve(socket, seat.clone(), shared.clone()));
-                        let client = slices.run(Some(seat), client);
+                        let client = Box::pin(serve(seat.watch(socket), seat.clone(), shared.clone()));
+                        let client = seat.serve(slices.run(Some(seat.clone()), client));
                         clients.push(shared.host.tasks.spawn("flight client", Box::pin(client)));
                         slices.keep_up().await;
                     }
@@ -156,6 +156,7 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Answering {
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
+        self.seat.holds_call(request.headers());
         let door = Arc::clone(&self.door);
         let headers =
             (request.uri().path() != HANDSHAKE).then(|| MetadataMap::from_headers(request.headers().clone()));
@@ -168,6 +169,7 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Answering {
             if let Err(e) = door.logins.caller(&headers).await {
                 return Ok(status(&e).into_http::<Body>());
             }
+            seat.prove();
             let busy = seat.busy();
             Ok(answer.await?.map(|body| Body::new(busy.until_sent(body))))
         })
