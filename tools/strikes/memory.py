@@ -30,8 +30,7 @@ def run(binary, folder, options, draw):
         while len(cluster.nodes) < (options.count or 3):
             cluster.add()
         cluster.wait("the site is whole", 300, cluster.whole)
-        small = start(cluster, "put,get", "4KiB", 20, "small/", "--requests", str(SMALL), "--seconds", "600")
-        breaches = finish(cluster, "small objects", (small, 0))
+        breaches = fill(cluster)
         for size, clients in LOADS:
             breaches += finish(cluster, f"{size}, 4 clients a node", (start(cluster, "put", size, 4, f"{size}/"), 0.1))
             breaches += crowd(cluster, size, clients)
@@ -47,6 +46,12 @@ def run(binary, folder, options, draw):
         return f"{len(cluster.nodes)} nodes took at most {max(peaks(cluster).values())} MiB", breaches
     finally:
         cluster.stop()
+
+
+def fill(cluster):
+    """Lets the ordered store take its share; breaches."""
+    small = start(cluster, "put,get", "4KiB", 20, "small/", "--requests", str(SMALL), "--seconds", "600")
+    return finish(cluster, "small objects", (small, 0))
 
 
 def crowd(cluster, size, clients, beside=""):
