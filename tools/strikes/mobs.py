@@ -37,10 +37,8 @@ def run(binary, folder, options, draw):
         breaches += fill(cluster) + finish(cluster, size, (start(cluster, "put", size, 4, f"{size}/"), 0.1))
         for mob, count, *doors in BESIDE_TRANSFERS:
             breaches += beside_transfers(cluster, mob, count, doors)
-        found, p99 = beside(cluster, *SENDERS, [cluster.leader()])
-        breaches, slowest = breaches + found, max(slowest, p99)
         breaches += [f"node {node} took {mib} MiB" for node, mib in peaks(cluster).items() if mib > MEMORY_MAX]
-        return f"{len(MOBS + EVERYWHERE + BESIDE_TRANSFERS) + 1} mobs; through nodes without one the 99th percentile was at most {slowest:.0f} ms", breaches
+        return f"{len(MOBS + EVERYWHERE + BESIDE_TRANSFERS)} mobs; through nodes without one the 99th percentile was at most {slowest:.0f} ms", breaches
     finally:
         cluster.stop()
 
@@ -110,9 +108,9 @@ SEATED = (*DOORS, "otlp")
 # What they do, with how many connections, at which doors. A door has 1,024 seats.
 MOBS = ((requests, 900, "s3"), (requests, 900, "http"), (handshakes, 900, "s3"), (handshakes, 3000, "s3"),
         (handshakes, 900, "http", "flight"), (handshakes, 900, "rpc"), (handshakes, 900, "sql"), (handshakes, 3000, "sql"),
-        (handshakes, 900, "otlp", "syslog_tls"), (hellos, 900, *SEATED), (heads, 900, "s3", "http"), (deaf, 900, "s3", "http"),
-        (guesses, 900, "flight"), (guesses, 900, "http", "otlp"))
+        (handshakes, 900, "otlp", "syslog_tls"),
+        # The node works off what their sockets hold for minutes: the later mobs find it busy.
+        (lines, 900, "syslog"),
+        (hellos, 900, *SEATED), (heads, 900, "s3", "http"), (deaf, 900, "s3", "http"), (guesses, 900, "flight"), (guesses, 900, "http", "otlp"))
 EVERYWHERE = ((requests, 300, "s3", "http"), (handshakes, 150, *SEATED))
 BESIDE_TRANSFERS = ((hellos, 900, *SEATED), (requests, 900, "s3", "http"))
-# Last: the node works off what their sockets hold for minutes.
-SENDERS = (lines, 900, ["syslog"])
