@@ -2,9 +2,10 @@
 writing, reading and asking by SQL, and moves large objects.
 
 The leader stays, no node passes its bound of memory, and none of the agency's requests fails: through the other nodes, and through the leader's own door.
+Most mobs come from the agency's own address, as through a proxy. Beside one from another machine its new clients are served at once, too.
 """
 
-import concurrent.futures, contextlib, resource, subprocess, time
+import concurrent.futures, contextlib, resource, statistics, subprocess, time
 
 from .bench import begin, end
 from .big import MEMORY_MAX
@@ -14,6 +15,9 @@ from .strangers import deaf, guesses, handshakes, heads, hellos, lines, requests
 
 # Of PUTs, and of GETs.
 SECONDS = 6
+# Seconds that a new client may take beside a mob from one other machine, the start of its process included. Beside many he has
+# one share as each of them, and his time is only told.
+NEWCOMER_MAX = 1
 
 
 def run(binary, folder, options, draw):
@@ -37,29 +41,38 @@ def run(binary, folder, options, draw):
         breaches += fill(cluster) + finish(cluster, size, (start(cluster, "put", size, 4, f"{size}/"), 0.1))
         for mob, count, *doors in BESIDE_TRANSFERS:
             breaches += beside_transfers(cluster, mob, count, doors)
+        for mob, count, machines, *doors in ELSEWHERE:
+            breaches += beside(cluster, mob, count, doors, [cluster.leader()], machines)[0]
+            cluster.settle(300)
         breaches += [f"node {node} took {mib} MiB" for node, mib in peaks(cluster).items() if mib > MEMORY_MAX]
-        return f"{len(MOBS + EVERYWHERE + BESIDE_TRANSFERS)} mobs; through nodes without one the 99th percentile was at most {slowest:.0f} ms", breaches
+        return f"{len(MOBS + EVERYWHERE + BESIDE_TRANSFERS + ELSEWHERE)} mobs; through nodes without one the 99th percentile was at most {slowest:.0f} ms", breaches
     finally:
         cluster.stop()
 
 
-def beside(cluster, mob, count, doors, struck):
-    """The agency's requests beside one mob at the nodes `struck`: the breaches, and the worst 99th percentile through other nodes, in ms."""
-    what = f"{mob.__name__} of {count} at {' and '.join(doors)} of {'the leader' if len(struck) == 1 else 'all nodes'}"
+def beside(cluster, mob, count, doors, struck, machines=0):
+    """The agency's requests beside one mob at the nodes `struck`, which comes from so many other `machines`: the breaches, and the worst
+    99th percentile through other nodes, in ms."""
+    what = f"{mob.__name__} of {count} at {' and '.join(doors)} of {'the leader' if len(struck) == 1 else 'all nodes'}" + f", from {machines} elsewhere" * bool(machines)
     leader, term = cluster.leader(), newest_term(cluster)
     ways = {"others": [node for node in cluster.nodes if node != leader], "leader": [leader]}
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        rounds = mob(places(cluster, struck, doors) * count)
+        rounds = mob(places(cluster, struck, doors, count, machines))
         next(rounds)
         words = ("--size", "4KiB", "--concurrency", "2", "--seconds", str(SECONDS), "--verify", *cluster.ca(leader))
         ends = {way: pool.submit(end, begin(cluster, "put,get", "--prefix", f"{way}/", *words, nodes=nodes)) for way, nodes in ways.items()}
-        asked = pool.submit(ask, cluster, leader, ends.values())
-        while not asked.done():
+        newcomers = {"SQL": lambda: cluster.sql(leader, "SELECT 1")} | (by_other_doors(cluster, leader) if machines else {})
+        asked = {way: pool.submit(ask, newcomer, ends.values()) for way, newcomer in newcomers.items()}
+        while not all(asking.done() for asking in asked.values()):
             next(rounds)
         rounds.close()
-    took, refusals = asked.result()
-    breaches, slowest = [f"{what}, by SQL: {refusal}" for refusal in refusals], 0
-    told = [f"{len(took)} SQL sessions, at most {max(took) * 1000:.0f} ms"]
+    breaches, slowest, told = [], 0, []
+    for way, asking in asked.items():
+        took, refusals = asking.result()
+        breaches += [f"{what}, by {way}: {refusal}" for refusal in refusals]
+        if machines == 1 and max(took) > NEWCOMER_MAX:
+            breaches.append(f"{what}, by {way}: a new client took {max(took):.1f} s")
+        told.append(f"{len(took)} new by {way}, median {statistics.median(took) * 1000:.0f} ms, at most {max(took) * 1000:.0f} ms")
     for way, ended in ends.items():
         # A bench that finds no bucket gives no report.
         lines, errors = ({}, [ended.exception()]) if ended.exception() else ended.result()
@@ -75,7 +88,7 @@ def beside(cluster, mob, count, doors, struck):
 
 def beside_transfers(cluster, mob, count, doors):
     """The large transfers of `memory` beside one mob at the leader; breaches."""
-    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(mob(places(cluster, [cluster.leader()], doors) * count)) as rounds:
+    with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.closing(mob(places(cluster, [cluster.leader()], doors, count))) as rounds:
         next(rounds)
         moved = pool.submit(crowd, cluster, *LOADS[0], f", and {mob.__name__} of {count} at {' and '.join(doors)}")
         while not moved.done():
@@ -83,17 +96,30 @@ def beside_transfers(cluster, mob, count, doors):
     return moved.result()
 
 
-def places(cluster, nodes, doors):
-    return [(door, (host, ports[door])) for host, ports in map(cluster.ports.get, nodes) for door in doors]
+def places(cluster, nodes, doors, count, machines=0):
+    sources = [f"127.1.{number // 250}.{number % 250 + 1}" for number in range(machines)] or [None]
+    return [(door, (host, ports[door]), sources[number % len(sources)])
+            for number in range(count) for host, ports in map(cluster.ports.get, nodes) for door in doors]
 
 
-def ask(cluster, node, others):
-    """Logs in and asks, once a second, until the `others` are done: how many seconds each took, and what failed."""
+def by_other_doors(cluster, node):
+    """New clients of a node: one with a password at the HTTP door, and one who writes an object."""
+    login = {"BENTENG_ADMIN_USER": cluster.env["PGUSER"], "BENTENG_ADMIN_PASSWORD": cluster.env["PGPASSWORD"], "BENTENG_ADMIN_TOKEN": ""}
+    words = ("--size", "1KiB", "--concurrency", "1", "--requests", "1", "--prefix", "new/", *cluster.ca(node))
+
+    def put():
+        if errors := end(begin(cluster, "put", *words, nodes=[node]))[1]:
+            raise SystemExit(errors[0])
+    return {"password": lambda: cluster.cli(node, "user", "list", env=login), "S3": put}
+
+
+def ask(newcomer, others):
+    """Calls `newcomer` once a second, until the `others` are done: how many seconds each took, and what failed."""
     took, refusals = [], []
     while not took or concurrent.futures.wait(others, timeout=1).not_done:
         began = time.monotonic()
         try:
-            cluster.sql(node, "SELECT 1")
+            newcomer()
         except (SystemExit, subprocess.TimeoutExpired) as failed:
             refusals.append(str(failed))
         took.append(time.monotonic() - began)
@@ -114,3 +140,6 @@ MOBS = ((requests, 900, "s3"), (requests, 900, "http"), (handshakes, 900, "s3"),
         (hellos, 900, *SEATED), (heads, 900, "s3", "http"), (deaf, 900, "s3", "http"), (guesses, 900, "flight"), (guesses, 900, "http", "otlp"))
 EVERYWHERE = ((requests, 300, "s3", "http"), (handshakes, 150, *SEATED))
 BESIDE_TRANSFERS = ((hellos, 900, *SEATED), (requests, 900, "s3", "http"))
+# After the connections: from how many machines.
+ELSEWHERE = ((handshakes, 3000, 1, "sql"), (handshakes, 8000, 1, "s3"), (handshakes, 900, 30, *SEATED), (guesses, 900, 1, "http"),
+             (guesses, 900, 10, "http", "flight"), (hellos, 1500, 1, *SEATED), (requests, 900, 1, "s3", "http"))

@@ -1,13 +1,24 @@
-"""What anybody can do at a node's doors, without any credentials. Each mob takes its places, pairs of a door and its address, one for
-each connection, and yields after each round. Who is let go comes again."""
+"""What anybody can do at a node's doors, without any credentials. Each mob takes its places, one for each connection: a door,
+its address, and the address to come from, or None; it yields after each round. Who is let go comes again."""
 
 import base64, collections, contextlib, itertools, select, selectors, socket, ssl, struct, time
 
 # What a client of PostgreSQL says, and has answered, before TLS.
 SSL_REQUEST = b"\0\0\0\x08\x04\xd2\x16\x2f"
+IP_BIND_ADDRESS_NO_PORT = 24
 LIVE = b"GET /health/live HTTP/1.1\r\nhost: localhost\r\n\r\n"
 GUESS = b"Basic " + base64.b64encode(b"kepala:not-the-password")
 CALLS = {"flight": b"/arrow.flight.protocol.FlightService/Handshake", "otlp": b"/opentelemetry.proto.collector.logs.v1.LogsService/Export"}
+
+
+def socket_from(source):
+    """A socket of the machine at `source`: all of 127.0.0.0/8 are this one."""
+    connection = socket.socket()
+    if source:
+        # Else each would keep a port from all others, also when it has ended (ip(7)).
+        connection.setsockopt(socket.IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 1)
+        connection.bind((source, 0))
+    return connection
 
 
 def trusting():
@@ -51,7 +62,9 @@ def lines(places):
     """Each connection sends syslog as fast as it is taken."""
     many = b"<13>Jan  4 08:00:00 router app: text\n" * 2048
     with contextlib.ExitStack() as held:
-        connections = [held.enter_context(socket.create_connection(address)) for _, address in places]
+        connections = [held.enter_context(socket_from(source)) for *_, source in places]
+        for connection, (_, address, _) in zip(connections, places):
+            connection.connect(address)
         while True:
             for connection in connections:
                 with contextlib.suppress(BlockingIOError):
@@ -71,8 +84,8 @@ def handshakes(places):
         try:
             while True:
                 while idle:
-                    connection, place = socket.socket(), idle.popleft()
-                    door, address = place
+                    door, address, source = place = idle.popleft()
+                    connection = socket_from(source)
                     connection.setblocking(False)
                     connection.connect_ex(address)
                     ready.register(connection, selectors.EVENT_WRITE, (place, [SSL_REQUEST] * (door == "sql") + [hello]))
@@ -112,7 +125,7 @@ def deaf(places):
 
 def guesses(places):
     """Each connection tries passwords: one after the other, or with as many calls at once, and as many bytes, as HTTP/2 lets it."""
-    words = {door: guessing(door) for door in {door for door, _ in places}}
+    words = {door: guessing(door) for door in {door for door, *_ in places}}
     return hoarding(places, words.get)
 
 
@@ -171,8 +184,8 @@ def arrivals(idle, turn, greet, options=()):
     for _ in range(len(idle)):
         if time.monotonic() > until:
             return
-        door, address = place = idle.popleft()
-        connection = socket.socket()
+        door, address, source = place = idle.popleft()
+        connection = socket_from(source)
         try:
             for option in options:
                 connection.setsockopt(*option)
