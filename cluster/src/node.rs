@@ -70,10 +70,12 @@ impl Node {
         root: RootKey,
         formation: Formation,
         privileged: Privileged,
+        spare_descriptors: usize,
     ) -> Result<Node> {
         crate::observe::install()?;
         metrics::gauge!("benteng_scrub_period_seconds").set(f64::from(config.scrub.period_days) * 86_400.0);
         let mut host = real::host();
+        host.strangers.spare_descriptors(spare_descriptors);
         if config.node.direct_io {
             host.disk = Arc::new(real::RealDisk::direct());
         }

@@ -93,6 +93,11 @@ fn describe() {
         "benteng_door_strangers_turned_out_total",
         "A connection that had proven nobody was ended, since such ones held too much memory."
     );
+    metrics::describe_counter!(
+        "benteng_door_shed_total",
+        "A connection was closed, since thousands waited for a seat."
+    );
+    metrics::describe_counter!("benteng_door_accept_errors_total", "A connection could not be accepted.");
     metrics::describe_gauge!("benteng_memory_resident_bytes", "What the process has in memory.");
     metrics::describe_gauge!("benteng_memory_bound_bytes", "What it is to stay under: limits.memory_mib.");
     metrics::describe_gauge!(

@@ -84,11 +84,11 @@ async fn serve(config: &Config, mode: Mode, mut stop: Stop, reload: Reload<'_>) 
         Mode::Server => Privileged::Bootstrap,
         Mode::Child => Privileged::Dev,
     };
-    raise_descriptors(config.limits.connections);
+    let spare = raise_descriptors(config.limits.connections);
     tracing::info!(node = formation.node, site = %formation.site, version = env!("CARGO_PKG_VERSION"), "node starts");
     let start = async {
         wait_for_addresses(&config.listen).await;
-        Node::start(config, root, formation, privileged).await
+        Node::start(config, root, formation, privileged, spare).await
     };
     let node = tokio::select! {
         biased;
@@ -148,8 +148,8 @@ async fn lacks(door: &str) -> bool {
 }
 
 /// Sockets and files of a node are many more than the thousand that a shell allows by default: what the machine
-/// allows at most is taken, and said if that is too little.
-fn raise_descriptors(connections: u32) {
+/// allows at most is taken, and said if that is too little. Returns how many may go to connections that wait for a seat.
+fn raise_descriptors(connections: u32) -> usize {
     let raised = getrlimit(Resource::RLIMIT_NOFILE).and_then(|(soft, hard)| {
         if soft < hard {
             setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
@@ -159,7 +159,8 @@ fn raise_descriptors(connections: u32) {
     // Six doors take so many. Then SQL and peers, the tables of the ordered store, journals and queries.
     let wanted = 6 * u64::from(connections) + 4096;
     match raised {
-        Ok(most) if most >= wanted => {}
+        // Half of the rest: what is wanted is an estimate.
+        Ok(most) if most >= wanted => return usize::try_from((most - wanted) / 2).unwrap_or(usize::MAX),
         Ok(most) => tracing::warn!(
             most,
             wanted,
@@ -167,6 +168,7 @@ fn raise_descriptors(connections: u32) {
         ),
         Err(error) => tracing::warn!(%error, "the limit of open files cannot be raised"),
     }
+    0
 }
 
 /// SIGHUP: the configuration is read again. A repair's pace is changed when copies are short: no time for a restart.

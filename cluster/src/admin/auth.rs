@@ -2,6 +2,7 @@
 //! key, or a user's password.
 
 use async_trait::async_trait;
+use benteng_host::Address;
 use benteng_http::{AdminAuth, ApiError, Credential, Proof};
 use benteng_identity::{Identity, Principal};
 use benteng_keys::RootKey;
@@ -81,7 +82,11 @@ impl Auth {
 
 #[async_trait]
 impl AdminAuth for Auth {
-    async fn principal(&self, credential: Credential) -> Result<Option<(Principal, Proof)>, ApiError> {
+    async fn principal(
+        &self,
+        credential: Credential,
+        from: Address,
+    ) -> Result<Option<(Principal, Proof)>, ApiError> {
         match credential {
             Credential::Bearer(token) => {
                 if bool::from(token.as_bytes().ct_eq(self.token.as_bytes())) {
@@ -97,7 +102,7 @@ impl AdminAuth for Auth {
                 if let Some(proven) = self.by_key(&user, &password).await? {
                     return Ok(Some(proven));
                 }
-                let proven = self.identity.login(&user, &password).await?;
+                let proven = self.identity.login(&user, &password, from).await?;
                 Ok(proven.map(|(who, salt)| (who, Proof::Password { user, salt })))
             }
         }

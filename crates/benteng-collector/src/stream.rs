@@ -66,7 +66,7 @@ pub(crate) async fn accept(listener: TcpListener, streams: Streams, most: usize)
                         tracing::debug!(%from, error = %e, "a connection for syslog broke off");
                     }
                 };
-                connections.spawn(streams.slices.run(None, Box::pin(connection)));
+                connections.spawn(streams.slices.run_unseated(from, Box::pin(connection)));
                 streams.slices.keep_up().await;
             }
             Ok(_) => {}

@@ -10,10 +10,12 @@
 //! Not here: sealing of values (`benteng-keys`), records and group commit
 //! (`benteng-journal`), TLS and framing (`benteng-rpc`).
 
+mod address; // strangers take turns by where they come from
 mod buffer; // bytes that their owner may change in place
 #[cfg(debug_assertions)]
 pub mod conformance; // behaviour that every Disk and Kv must show
 mod disk; // files by name, positional I/O, explicit durability
+mod entrance; // from a door's socket to its seats
 mod error; // a failed request to the machine: what, on which object, errno
 mod fate; // the end of the process, as a seam
 #[cfg(debug_assertions)]
@@ -34,8 +36,10 @@ mod time; // monotonic and wall clocks
 
 use std::sync::Arc;
 
+pub use address::Address;
 pub use buffer::Buffer;
 pub use disk::{Disk, File, Open, Source, Space, WriteSyncError};
+pub use entrance::{Arrival, Entrance};
 pub use error::{Error, Result};
 pub use fate::Fate;
 pub use kv::{Batch, Kv, KvView, Op, Step, Verified, Visit, prefix_end};

@@ -1,5 +1,7 @@
 //! Byte streams between nodes. Names are `host:port`; resolving them is the machine's.
 
+use std::net::SocketAddr;
+
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{Fut, Result};
@@ -21,7 +23,7 @@ pub trait Net: Send + Sync {
 pub trait Listener: Send {
     /// The address that was bound, `ip:port`.
     fn local_addr(&self) -> String;
-    /// Waits for the next connection; returns it and the peer's `ip:port`.
+    /// Waits for the next connection; returns it and the peer's address.
     /// Cancellation: if dropped, no accepted connection is lost.
-    fn accept(&mut self) -> futures::future::BoxFuture<'_, Result<(Box<dyn Stream>, String)>>;
+    fn accept(&mut self) -> futures::future::BoxFuture<'_, Result<(Box<dyn Stream>, SocketAddr)>>;
 }

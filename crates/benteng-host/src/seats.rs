@@ -1,8 +1,10 @@
-//! A bounded number of connections to a door (I7). When all seats are taken, whoever has been idle the
-//! longest gives his up: connections that nobody uses lock nobody out. A seat also knows whether its client has
+//! A bounded number of connections to a door (I7). When all seats are taken, somebody who is idle gives his up: connections
+//! that nobody uses lock nobody out. Who has been idle the longest goes, weighed by how many of his address are idle: so a mob
+//! pushes out its own (decision 0065). A seat also knows whether its client has
 //! proven who he is; if not, he is one of the node's [`Strangers`].
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -14,7 +16,7 @@ use http_body::{Body, Frame, SizeHint};
 use tokio::sync::Notify;
 
 use crate::strangers::{CALL_BYTES, CONNECTION_BYTES, Ticket, Watched};
-use crate::{Host, Strangers, Stream};
+use crate::{Address, Host, Strangers, Stream};
 
 /// The seats of one door.
 pub struct Seats {
@@ -33,16 +35,25 @@ struct State {
     taken: usize,
     /// Counts up: the order in which connections fell idle.
     turn: u64,
-    /// Who is idle, by turn.
-    idle: BTreeMap<u64, Arc<Notify>>,
+    addresses: BTreeMap<Address, Party>,
     /// Who was asked to leave and is idle still, by turn.
     leaving: BTreeSet<u64>,
+}
+
+/// The connections of one address; there is one at least.
+#[derive(Default)]
+struct Party {
+    seats: usize,
+    /// Who is idle, by turn.
+    idle: BTreeMap<u64, Arc<Notify>>,
 }
 
 /// One connection's seat; given up when dropped. Idle until [`Seat::busy`] is called, and a stranger's until
 /// [`Seat::prove`].
 pub struct Seat {
     seats: Arc<Seats>,
+    peer: SocketAddr,
+    address: Address,
     leave: Arc<Notify>,
     hang_up: OnceLock<AbortHandle>,
     ticket: Ticket,
@@ -97,12 +108,13 @@ impl Seats {
         self.state().taken
     }
 
-    /// Takes a seat; if there is none, the longest idle connection is asked to leave and waited for. While
+    /// Takes a seat for `peer`; if there is none, an idle connection is asked to leave and waited for. While
     /// requests are under way on all of them, it waits for one to end. If one begins on the connection that
     /// was asked, the next is asked too.
     ///
     /// Cancellation: nothing is taken; who was asked to leave leaves.
-    pub async fn take(self: &Arc<Seats>) -> Arc<Seat> {
+    pub async fn take(self: &Arc<Seats>, peer: SocketAddr) -> Arc<Seat> {
+        let address = Address::of(peer);
         // Whom this call has asked, for as long as he is about to leave: one seat is enough.
         let mut asked: Option<u64> = None;
         loop {
@@ -112,13 +124,14 @@ impl Seats {
                 let mut state = self.state();
                 if state.taken < self.max {
                     state.taken += 1;
-                    let (leave, idle_since) = (Arc::new(Notify::new()), state.fall_idle());
-                    state.idle.insert(idle_since, leave.clone());
+                    state.party(address).seats += 1;
+                    let leave = Arc::new(Notify::new());
+                    let idle_since = state.fall_idle(address, &leave);
                     drop(state);
-                    return self.seat(leave, idle_since);
+                    return self.seat(peer, leave, idle_since);
                 }
                 if asked.is_none_or(|turn| !state.leaving.contains(&turn))
-                    && let Some((turn, leave)) = state.idle.pop_first()
+                    && let Some((turn, leave)) = state.next_to_leave()
                 {
                     leave.notify_one();
                     state.leaving.insert(turn);
@@ -129,12 +142,15 @@ impl Seats {
         }
     }
 
-    fn seat(self: &Arc<Seats>, leave: Arc<Notify>, idle_since: u64) -> Arc<Seat> {
+    fn seat(self: &Arc<Seats>, peer: SocketAddr, leave: Arc<Notify>, idle_since: u64) -> Arc<Seat> {
+        let address = Address::of(peer);
         let seat = Arc::new(Seat {
             seats: self.clone(),
+            peer,
+            address,
             leave,
             hang_up: OnceLock::new(),
-            ticket: self.strangers.memory().ticket(self.door),
+            ticket: self.strangers.memory().ticket(self.door, address),
             proven: AtomicBool::new(false),
             use_: Mutex::new(Use { idle_since: Some(idle_since), ..Use::default() }),
         });
@@ -144,9 +160,25 @@ impl Seats {
 }
 
 impl State {
-    fn fall_idle(&mut self) -> u64 {
+    fn party(&mut self, address: Address) -> &mut Party {
+        self.addresses.entry(address).or_default()
+    }
+
+    /// Returns the turn.
+    fn fall_idle(&mut self, address: Address, leave: &Arc<Notify>) -> u64 {
         self.turn += 1;
-        self.turn
+        let turn = self.turn;
+        self.party(address).idle.insert(turn, leave.clone());
+        turn
+    }
+
+    /// Who is to give his seat up, and his turn. He counts as idle no more.
+    fn next_to_leave(&mut self) -> Option<(u64, Arc<Notify>)> {
+        let unused = |party: &Party| {
+            let (since, _) = party.idle.first_key_value()?;
+            Some(party.idle.len() as u128 * u128::from(self.turn + 1 - since))
+        };
+        self.addresses.values_mut().max_by_key(|party| unused(party))?.idle.pop_first()
     }
 }
 
@@ -155,13 +187,18 @@ impl Seat {
         self.use_.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Where its client is, or the proxy before him.
+    pub fn peer(&self) -> SocketAddr {
+        self.peer
+    }
+
     /// Marks that a request is under way.
     pub fn busy(self: &Arc<Seat>) -> Busy {
         let mut own = self.use_();
         own.requests += 1;
         if let Some(turn) = own.idle_since.take() {
             let mut state = self.seats.state();
-            state.idle.remove(&turn);
+            state.party(self.address).idle.remove(&turn);
             if state.leaving.remove(&turn) {
                 drop(state);
                 // The request may take hours, and the door accepts nobody while it waits for this seat.
@@ -189,13 +226,13 @@ impl Seat {
     }
 
     /// The connection's `socket`. What a stranger sends on it counts as held.
-    pub fn watch(self: &Arc<Seat>, socket: Box<dyn Stream>) -> Box<dyn Stream> {
+    pub(crate) fn watch(self: &Arc<Seat>, socket: Box<dyn Stream>) -> Box<dyn Stream> {
         Box::new(Watched { socket, seat: self.clone() })
     }
 
     /// The same `connection`, which is dropped if strangers hold too much, it is one of theirs, and no request is under way.
     /// Once for a seat.
-    pub fn serve<F: Future<Output = ()>>(&self, connection: F) -> impl Future<Output = ()> + use<F> {
+    pub(crate) fn serve<F: Future<Output = ()>>(&self, connection: F) -> impl Future<Output = ()> + use<F> {
         let (connection, hang_up) = abortable(connection);
         self.hang_up.get_or_init(|| hang_up);
         connection.map(drop)
@@ -309,11 +346,7 @@ impl Drop for Busy {
         own.requests = own.requests.saturating_sub(1);
         own.ended += 1;
         if own.requests == 0 {
-            let mut state = self.seat.seats.state();
-            let turn = state.fall_idle();
-            state.idle.insert(turn, self.seat.leave.clone());
-            own.idle_since = Some(turn);
-            drop(state);
+            own.idle_since = Some(self.seat.seats.state().fall_idle(self.seat.address, &self.seat.leave));
             self.seat.seats.changed.notify_one();
             if !self.seat.is_proven() {
                 self.seat.count(own);
@@ -329,8 +362,13 @@ impl Drop for Seat {
         let mut state = self.seats.state();
         state.taken = state.taken.saturating_sub(1);
         if let Some(turn) = idle_since {
-            state.idle.remove(&turn);
+            state.party(self.address).idle.remove(&turn);
             state.leaving.remove(&turn);
+        }
+        let party = state.party(self.address);
+        party.seats = party.seats.saturating_sub(1);
+        if party.seats == 0 {
+            state.addresses.remove(&self.address);
         }
         drop(state);
         self.seats.changed.notify_one();

@@ -6,10 +6,10 @@
 //! cost, and each line gets as much time as any other (start-time fair queueing: Goyal, Vin and Cheng, SIGCOMM 1996).
 //!
 //! A door's own slices are for clients who have proven who they are. Strangers stand in no line with those, and have one
-//! door's worth of slices at all doors together (decision 0064).
+//! door's worth of slices at all doors together (decision 0064). Within their lines addresses take turns (decision 0065).
 
-use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
@@ -18,7 +18,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::channel::oneshot;
 
-use crate::{Clock, Elapsed, Host, Seat, Tasks, timeout};
+use crate::address::Rota;
+use crate::{Address, Clock, Elapsed, Host, Seat, Tasks, timeout};
 
 /// What connections may run before the others have a round. A round without work takes microseconds.
 const SLICE: Duration = Duration::from_millis(1);
@@ -34,7 +35,7 @@ const FIRST_RUNS_MAX: u32 = RUNS_MAX + 6;
 const NEW: usize = WEIGHTS.len() + 1;
 /// Of a door, in one pool.
 const LINES: usize = NEW + 1;
-/// While so many stand in that line, further ones are left in the system's queue.
+/// While so many stand in that line, further ones get no seat.
 const NEW_MAX: usize = 32;
 /// A wait that operators are told of.
 const LONG_WAIT: Duration = Duration::from_millis(100);
@@ -77,7 +78,7 @@ struct State {
 
 #[derive(Default)]
 struct Line {
-    waiting: VecDeque<oneshot::Sender<Slice>>,
+    waiting: Rota<oneshot::Sender<Slice>>,
     /// Virtual time at which its last run ended.
     served: Duration,
 }
@@ -98,19 +99,53 @@ impl Slices {
     /// For whoever accepts, between two connections: waits for the new ones while they are many. Else a flood of handshakes
     /// would take all seats, and each client would lose his before his own was done.
     pub async fn keep_up(&self) {
-        let lines = &self.0.strangers;
-        if lines.pool.state().lines[lines.first + NEW].waiting.len() >= NEW_MAX {
-            lines.take(NEW, &mut Duration::default()).await;
+        while self.is_behind() {
+            self.rotation().await;
         }
     }
 
-    /// The same `connection`, in slices; its `seat` tells whose it is and where its requests end. Without one it is a
-    /// stranger's. It must be polled whenever it is woken, as a task is, and not from within another connection: else the
-    /// others wait for it.
+    /// Whether many new connections wait.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.newcomers(|line| line.len() >= NEW_MAX)
+    }
+
+    /// Whether a new connection of `address` waits.
+    pub(crate) fn has_new(&self, address: Address) -> bool {
+        self.newcomers(|line| line.has(address))
+    }
+
+    /// Waits until each address whose new connections wait has had a run.
+    pub(crate) async fn rotation(&self) {
+        self.0.strangers.take(NEW, Address::ANY, &mut Duration::default()).await;
+    }
+
+    fn newcomers(&self, look: impl FnOnce(&Rota<oneshot::Sender<Slice>>) -> bool) -> bool {
+        let lines = &self.0.strangers;
+        look(&lines.pool.state().lines[lines.first + NEW].waiting)
+    }
+
+    /// The same `connection`, in slices; its `seat` tells whose it is and where its requests end. It must be polled
+    /// whenever it is woken, as a task is, and not from within another connection: else the others wait for it.
     ///
     /// Cancellation: its place or its slice goes to the next.
-    pub fn run<F>(
+    pub fn run<F>(&self, seat: Arc<Seat>, connection: F) -> impl Future<Output = F::Output> + use<F>
+    where
+        F: Future + Unpin,
+    {
+        self.sliced(Address::of(seat.peer()), Some(seat), connection)
+    }
+
+    /// As [`Slices::run`], for a `peer` who has no seat, and stays a stranger.
+    pub fn run_unseated<F>(&self, peer: SocketAddr, connection: F) -> impl Future<Output = F::Output> + use<F>
+    where
+        F: Future + Unpin,
+    {
+        self.sliced(Address::of(peer), None, connection)
+    }
+
+    fn sliced<F>(
         &self,
+        address: Address,
         seat: Option<Arc<Seat>>,
         mut connection: F,
     ) -> impl Future<Output = F::Output> + use<F>
@@ -122,8 +157,11 @@ impl Slices {
             let (mut habit, mut waited, mut _pause) = (Habit::default(), Duration::ZERO, None);
             loop {
                 let proven = seat.as_deref().is_some_and(Seat::is_proven);
-                let (lines, line) = (if proven { &door.proven } else { &door.strangers }, habit.line());
-                let mut slice = lines.take(line, &mut waited).await;
+                // An agency's many users come through one address.
+                let (lines, from) =
+                    if proven { (&door.proven, Address::ANY) } else { (&door.strangers, address) };
+                let line = habit.line();
+                let mut slice = lines.take(line, from, &mut waited).await;
                 let began = lines.pool.clock.now();
                 let polled =
                     poll_fn(|cx| Poll::Ready(WAITED.sync_scope(waited, || connection.poll_unpin(cx)))).await;
@@ -176,7 +214,7 @@ impl Pool {
 
 impl Lines {
     /// The next slice for `line`; adds to `waited` how long that took.
-    async fn take(&self, line: usize, waited: &mut Duration) -> Slice {
+    async fn take(&self, line: usize, from: Address, waited: &mut Duration) -> Slice {
         let pool = &self.pool;
         loop {
             let handed = {
@@ -185,7 +223,7 @@ impl Lines {
                     return Slice { of: Some(pool.clone()), used, last: None };
                 }
                 let (hand, handed) = oneshot::channel();
-                state.lines[self.first + line].waiting.push_back(hand);
+                state.lines[self.first + line].waiting.push(from, hand);
                 handed
             };
             let since = pool.clock.now();
@@ -214,10 +252,10 @@ impl State {
         self.lines[line].served = self.now + ran;
     }
 
-    /// The first of the line that has had least.
+    /// The next of the line that has had least.
     fn next(&mut self) -> Option<oneshot::Sender<Slice>> {
-        let lines = self.lines.iter_mut().filter(|line| !line.waiting.is_empty());
-        lines.min_by_key(|line| line.served)?.waiting.pop_front()
+        let lines = self.lines.iter_mut().filter(|line| line.waiting.len() > 0);
+        lines.min_by_key(|line| line.served)?.waiting.pop()
     }
 }
 

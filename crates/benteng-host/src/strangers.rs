@@ -2,7 +2,7 @@
 //!
 //! Seats bound the connections of one door. But a node has many doors, and a stranger can make each of his connections keep
 //! all that he sends before a request is whole. Beyond a bound somebody has to go: at the door whose strangers hold most,
-//! whoever has held most for longest. So a mob pushes out its own, and a newcomer last.
+//! whoever has held most for longest, weighed by what all of his address hold there. So a mob pushes out its own, and a newcomer last.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,9 +11,10 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::Semaphore;
 
 use crate::slices::Pool;
-use crate::{Seat, Stream};
+use crate::{Address, Seat, Stream};
 
 /// What a connection is taken to hold before it has sent anything: its task, and the state of TLS.
 pub(crate) const CONNECTION_BYTES: usize = 32 << 10;
@@ -28,13 +29,29 @@ const SEATS_MIN: usize = 1024;
 #[derive(Clone, Default)]
 pub struct Strangers(Arc<Shared>);
 
-#[derive(Default)]
 struct Shared {
     time: OnceLock<Arc<Pool>>,
     memory: Mutex<Ledger<Weak<Seat>>>,
+    descriptors: Arc<Semaphore>,
+}
+
+impl Default for Shared {
+    fn default() -> Shared {
+        Shared { time: OnceLock::new(), memory: Mutex::default(), descriptors: Arc::new(Semaphore::new(0)) }
+    }
 }
 
 impl Strangers {
+    /// Lets so many connections wait in the lobbies of all [`crate::Entrance`]s together: the node can do without their
+    /// descriptors. All others wait in the system's queues.
+    pub fn spare_descriptors(&self, count: usize) {
+        self.0.descriptors.add_permits(count.min(Semaphore::MAX_PERMITS));
+    }
+
+    pub(crate) fn descriptors(&self) -> Arc<Semaphore> {
+        self.0.descriptors.clone()
+    }
+
     /// Their slices; the first door makes them.
     pub(crate) fn time(&self, make: impl FnOnce() -> Arc<Pool>) -> Arc<Pool> {
         self.0.time.get_or_init(make).clone()
@@ -66,6 +83,12 @@ pub(crate) struct Ledger<T> {
 
 struct Door<T> {
     bytes: usize,
+    addresses: BTreeMap<Address, Party<T>>,
+}
+
+/// The strangers of one address at a door; there is one at least.
+struct Party<T> {
+    bytes: usize,
     strangers: BTreeMap<u64, Stranger<T>>,
 }
 
@@ -75,10 +98,11 @@ struct Stranger<T> {
     who: T,
 }
 
-/// A connection, and its door.
+/// A connection, its door and its address.
 #[derive(Clone, Copy)]
 pub(crate) struct Ticket {
     door: usize,
+    address: Address,
     number: u64,
 }
 
@@ -92,20 +116,22 @@ impl<T> Ledger<T> {
     /// The number of one more door, which has so many `seats`.
     pub(crate) fn open(&mut self, seats: usize) -> usize {
         self.room = self.room.max(seats.saturating_mul(ROOM_A_SEAT));
-        self.doors.push(Door { bytes: 0, strangers: BTreeMap::new() });
+        self.doors.push(Door { bytes: 0, addresses: BTreeMap::new() });
         self.doors.len() - 1
     }
 
     /// For one more connection at `door`. It does not count yet.
-    pub(crate) fn ticket(&mut self, door: usize) -> Ticket {
+    pub(crate) fn ticket(&mut self, door: usize, address: Address) -> Ticket {
         self.turn += 1;
-        Ticket { door, number: self.turn }
+        Ticket { door, address, number: self.turn }
     }
 
     /// Counts a connection with so many `bytes`. One that counts already stays as old: else a mob that is answered all the
     /// time would always be younger than a newcomer.
     pub(crate) fn enter(&mut self, ticket: Ticket, bytes: usize, who: T) {
-        self.doors[ticket.door].strangers.entry(ticket.number).or_insert_with(|| {
+        let party = self.doors[ticket.door].addresses.entry(ticket.address);
+        let party = party.or_insert_with(|| Party { bytes: 0, strangers: BTreeMap::new() });
+        party.strangers.entry(ticket.number).or_insert_with(|| {
             self.turn += 1;
             Stranger { bytes: 0, since: self.turn, who }
         });
@@ -115,7 +141,10 @@ impl<T> Ledger<T> {
     /// A connection holds so many `bytes` by now; nothing if it does not count.
     pub(crate) fn weigh(&mut self, ticket: Ticket, bytes: usize) {
         let door = &mut self.doors[ticket.door];
-        if let Some(stranger) = door.strangers.get_mut(&ticket.number) {
+        if let Some(party) = door.addresses.get_mut(&ticket.address)
+            && let Some(stranger) = party.strangers.get_mut(&ticket.number)
+        {
+            party.bytes = party.bytes - stranger.bytes + bytes;
             door.bytes = door.bytes - stranger.bytes + bytes;
             stranger.bytes = bytes;
         }
@@ -124,8 +153,13 @@ impl<T> Ledger<T> {
     /// Counts a connection no more; its stranger, if it did count.
     pub(crate) fn forget(&mut self, ticket: Ticket) -> Option<T> {
         let door = &mut self.doors[ticket.door];
-        let stranger = door.strangers.remove(&ticket.number)?;
+        let party = door.addresses.get_mut(&ticket.address)?;
+        let stranger = party.strangers.remove(&ticket.number)?;
+        party.bytes -= stranger.bytes;
         door.bytes -= stranger.bytes;
+        if party.strangers.is_empty() {
+            door.addresses.remove(&ticket.address);
+        }
         Some(stranger.who)
     }
 
@@ -135,10 +169,15 @@ impl<T> Ledger<T> {
             return None;
         }
         let (door, fullest) = self.doors.iter().enumerate().max_by_key(|(_, door)| door.bytes)?;
-        let held =
-            |stranger: &Stranger<T>| stranger.bytes as u128 * u128::from(self.turn + 1 - stranger.since);
-        let (&number, _) = fullest.strangers.iter().max_by_key(|(_, stranger)| held(stranger))?;
-        self.forget(Ticket { door, number })
+        let turn = self.turn;
+        let all = fullest.addresses.iter().flat_map(|(&address, party)| {
+            party.strangers.iter().map(move |(&number, stranger)| {
+                let held = stranger.bytes as u128 * u128::from(turn + 1 - stranger.since);
+                (held.saturating_mul(party.bytes as u128), Ticket { door, address, number })
+            })
+        });
+        let (_, ticket) = all.max_by_key(|(held, _)| *held)?;
+        self.forget(ticket)
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use benteng_command::CommandCenter;
+use benteng_host::Address;
 use benteng_identity::{Identity, Principal, ResetKey};
 use benteng_ingest::{Feeds, Files};
 use benteng_objects::Objects;
@@ -91,7 +92,12 @@ pub enum Proof {
 #[async_trait]
 pub trait AdminAuth: Send + Sync {
     /// The principal that the credential proves; `None` if it proves none. Secrets are compared in constant time.
-    async fn principal(&self, credential: Credential) -> Result<Option<(Principal, Proof)>, ApiError>;
+    /// A password waits behind those that came `from` the same address.
+    async fn principal(
+        &self,
+        credential: Credential,
+        from: Address,
+    ) -> Result<Option<(Principal, Proof)>, ApiError>;
     /// Whom a credential that was proven stands for now, as a quorum confirms; `None`: nobody. Derives nothing.
     async fn holder(&self, proof: &Proof) -> Result<Option<Principal>, ApiError>;
 }

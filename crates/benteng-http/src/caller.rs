@@ -6,6 +6,7 @@ use axum::body::Body;
 use axum::extract::FromRequestParts;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use benteng_host::Address;
 use benteng_identity::{Action, Principal, Resource, authorize};
 use bytes::Bytes;
 use http::request::Parts;
@@ -20,18 +21,13 @@ use crate::{AdminAuth, ApiError, Credential, Proof};
 /// Longer headers are refused unread.
 const HEADER_MAX: usize = 4096;
 
-/// Checks credentials; held by the router. Extracted from a request, it keeps the seat of whom it admits.
-#[derive(Clone)]
+/// Checks the credentials of one request, and keeps the seat of whom it admits.
 pub(crate) struct Gate {
     auth: Arc<dyn AdminAuth>,
-    visit: Option<Arc<Visit>>,
+    visit: Arc<Visit>,
 }
 
 impl Gate {
-    pub(crate) fn new(auth: Arc<dyn AdminAuth>) -> Gate {
-        Gate { auth, visit: None }
-    }
-
     /// The caller of a request.
     ///
     /// Errors: 400 for a header that does not parse; 401 for none, and for a credential that proves nothing.
@@ -44,8 +40,14 @@ impl Gate {
 
     /// Whom a credential proves, and by what. Errors: 401.
     pub(crate) async fn prove(&self, shown: Credential) -> Result<(Principal, Proof), ApiError> {
-        let proven = self.auth.principal(shown).await?;
-        proven.ok_or_else(|| refused("the token, or the user name and password, are wrong"))
+        let proven = self.auth.principal(shown, Address::of(self.visit.seat.peer())).await?;
+        proven.ok_or_else(|| self.refuse("the token, or the user name and password, are wrong"))
+    }
+
+    /// As [`refused`]; the log says where it came from. Not the name: a password may have been typed there.
+    pub(crate) fn refuse(&self, message: &str) -> ApiError {
+        tracing::info!(peer = %self.visit.seat.peer(), stranger = true, "http login refused");
+        refused(message)
     }
 
     /// Lets in who is proven: its connection stays until it is answered.
@@ -56,9 +58,7 @@ impl Gate {
 
     /// Keeps the seat until the answer is sent: only for who has proved something.
     pub(crate) fn keep(&self) {
-        if let Some(visit) = &self.visit {
-            visit.keep();
-        }
+        self.visit.keep();
     }
 }
 
@@ -66,14 +66,15 @@ impl<S: Sync> FromRequestParts<S> for Gate {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<Gate, ApiError> {
-        let gate = parts.extensions.get::<Gate>();
-        let gate = gate.ok_or_else(|| ApiError::internal("the router holds no gate"))?;
-        Ok(Gate { auth: gate.auth.clone(), visit: parts.extensions.get::<Arc<Visit>>().cloned() })
+        match (parts.extensions.get().cloned(), parts.extensions.get().cloned()) {
+            (Some(auth), Some(visit)) => Ok(Gate { auth, visit }),
+            _ => Err(ApiError::internal("the request has not come through a door")),
+        }
     }
 }
 
 /// Counts a login as refused (401).
-pub(crate) fn refused(message: &str) -> ApiError {
+fn refused(message: &str) -> ApiError {
     metrics::counter!("benteng_http_logins_refused_total").increment(1);
     unauthenticated(message)
 }

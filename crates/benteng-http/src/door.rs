@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use benteng_host::{Busy, Clock, Host, Listener, Patient, Seat, Seats, Slices, Stream, Task};
+use benteng_host::{Arrival, Busy, Clock, Entrance, Host, Patient, Seat, Stream, Task};
 use futures::channel::mpsc::{UnboundedSender, unbounded};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt};
@@ -47,7 +47,7 @@ pub struct Options {
     pub listen: String,
     /// TLS; `None`: plain HTTP, for loopback only.
     pub tls: Option<Arc<rustls::ServerConfig>>,
-    /// Connections at one time. One more lets go of the one that has been idle the longest; with a proven caller's
+    /// Connections at one time. One more lets go of an idle one; with a proven caller's
     /// request under way on each of them it waits.
     pub connections_max: usize,
 }
@@ -105,9 +105,8 @@ impl HttpDoor {
             TlsAcceptor::from(Arc::new(config))
         });
         let (closing, closed) = watch::channel(false);
-        let seats = Seats::new(host, key, connections_max);
-        let shared = Shared { speaks, router, tls, seats, closed, clock: host.clock.clone() };
-        let accepting = accept(listener, Slices::new(host, key), shared);
+        let shared = Shared { speaks, router, tls, closed, clock: host.clock.clone() };
+        let accepting = accept(Entrance::new(host, key, listener, connections_max), shared);
         let accepting = host.tasks.spawn("http door", Box::pin(accepting));
         tracing::info!(%addr, door = key, "http door open");
         Ok(HttpDoor { addr, closing, accepting })
@@ -133,13 +132,12 @@ struct Shared {
     speaks: Speaks,
     router: Router,
     tls: Option<TlsAcceptor>,
-    seats: Arc<Seats>,
     closed: watch::Receiver<bool>,
     clock: Arc<dyn Clock>,
 }
 
 /// Accepts connections until the door closes. Each runs in the set, so its panic is seen and ends nothing else.
-async fn accept(mut listener: Box<dyn Listener>, slices: Slices, shared: Shared) {
+async fn accept(mut entrance: Entrance, shared: Shared) {
     let mut connections = JoinSet::new();
     let mut closed = shared.closed.clone();
     loop {
@@ -149,26 +147,13 @@ async fn accept(mut listener: Box<dyn Listener>, slices: Slices, shared: Shared)
         tokio::select! {
             biased;
             () = closes(&mut closed) => break,
-            accepted = listener.accept() => match accepted {
-                Ok((stream, _peer)) => {
-                    let seat = tokio::select! {
-                        biased;
-                        () = closes(&mut closed) => break,
-                        seat = shared.seats.take() => seat,
-                    };
-                    let connection = Box::pin(serve(seat.watch(stream), seat.clone(), shared.clone()));
-                    connections.spawn(seat.serve(slices.run(Some(seat.clone()), connection)));
-                    slices.keep_up().await;
-                }
-                Err(error) => {
-                    // Out of file descriptors, or the peer is gone already: neither is a reason to spin.
-                    tracing::warn!(%error, "connection not accepted");
-                    tokio::time::sleep(Duration::from_millis(50)).await;
-                }
-            },
+            Arrival { socket, seat } = entrance.next() => {
+                let connection = Box::pin(serve(socket, seat.clone(), shared.clone()));
+                connections.spawn(entrance.serve(&seat, connection));
+            }
         }
     }
-    drop(listener);
+    drop(entrance);
     let ending = async {
         while let Some(ended) = connections.join_next().await {
             note(ended);
@@ -294,6 +279,10 @@ pub(crate) struct Visit {
 }
 
 impl Visit {
+    pub(crate) fn new(seat: Arc<Seat>) -> Arc<Visit> {
+        Arc::new(Visit { seat, kept: OnceLock::new() })
+    }
+
     /// Keeps the seat until the answer is sent.
     pub(crate) fn keep(&self) {
         self.seat.prove();
@@ -320,7 +309,7 @@ impl Service<hyper::Request<Incoming>> for Answering {
         if !one_at_a_time {
             self.seat.holds_call(request.headers());
         }
-        let visit = Arc::new(Visit { seat: self.seat.clone(), kept: OnceLock::new() });
+        let visit = Visit::new(self.seat.clone());
         request.extensions_mut().insert(visit.clone());
         let answering = self.router.call(request);
         Box::pin(async move {

@@ -26,8 +26,7 @@ use serde::de::DeserializeOwned;
 use tracing::Instrument;
 
 use crate::body::{JSON_MAX, parse, whole};
-use crate::caller::Gate;
-use crate::{ApiError, Services};
+use crate::{AdminAuth, ApiError, Services};
 
 /// Lines of one page of a listing.
 const PAGE_MAX: usize = 1000;
@@ -35,7 +34,6 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 
 /// Every path of the door.
 pub(crate) fn router(services: &Services, random: Arc<dyn Random>) -> Router {
-    let gate = Gate::new(services.auth.clone());
     let mut admin = Router::new()
         .merge(site::routes(services.admin.clone()))
         .merge(buckets::routes(services.objects.clone()))
@@ -55,17 +53,17 @@ pub(crate) fn router(services: &Services, random: Arc<dyn Random>) -> Router {
     if let Some(iceberg) = &services.iceberg {
         all = all.merge(crate::iceberg::routes(iceberg.clone()));
     }
-    finish(all, gate, random)
+    finish(all, services.auth.clone(), random)
 }
 
 /// Every call of the door for exporters that speak gRPC.
 pub(crate) fn exporters(services: &Services, random: Arc<dyn Random>) -> Router {
     let calls = services.feeds.clone().map(otlp::routes).unwrap_or_default();
-    finish(calls, Gate::new(services.auth.clone()), random)
+    finish(calls, services.auth.clone(), random)
 }
 
 /// Adds what every request goes through.
-fn finish(router: Router, gate: Gate, random: Arc<dyn Random>) -> Router {
+fn finish(router: Router, auth: Arc<dyn AdminAuth>, random: Arc<dyn Random>) -> Router {
     router
         .fallback(async || {
             ApiError::not_found(
@@ -79,7 +77,7 @@ fn finish(router: Router, gate: Gate, random: Arc<dyn Random>) -> Router {
                 "the path does not take this method",
             )
         })
-        .layer(Extension(gate))
+        .layer(Extension(auth))
         .layer(from_fn_with_state(random, around))
 }
 

@@ -1,26 +1,81 @@
 //! Few passwords are worked on at one time: each costs 10 ms of a core, and guessing must not take all cores.
+//! Nor must it keep others from logging in: no address has more in the queue than are worked on at once (decision 0065).
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use benteng_host::{TaskFailed, Tasks, compute};
+use benteng_host::{Address, TaskFailed, Tasks, compute};
 use tokio::sync::Semaphore;
 
-/// Of one door. Further ones wait; its connections bound how many.
+/// Of one door. Further ones wait; what strangers may hold bounds how many (decision 0064).
 const LOGINS_MAX: usize = 4;
 /// Of the node; only proven callers set passwords.
 const NEW_PASSWORDS_MAX: usize = 2;
 
 /// One queue for turns; clones share it.
 #[derive(Clone)]
-pub(crate) struct Derivations(Arc<Semaphore>);
+pub(crate) struct Derivations {
+    turns: Arc<Semaphore>,
+    addresses: Arc<Mutex<BTreeMap<Address, Party>>>,
+}
+
+/// The logins of one address that are under way; there is one at least.
+struct Party {
+    logins: usize,
+    /// In the queue.
+    places: Arc<Semaphore>,
+}
+
+/// One login of a [`Party`], until it is dropped.
+struct Member<'a>(&'a Derivations, Address);
+
+impl Drop for Member<'_> {
+    fn drop(&mut self) {
+        if let Entry::Occupied(mut party) = self.0.addresses().entry(self.1) {
+            party.get_mut().logins -= 1;
+            if party.get().logins == 0 {
+                party.remove();
+            }
+        }
+    }
+}
 
 impl Derivations {
     pub(crate) fn for_logins() -> Derivations {
-        Derivations(Arc::new(Semaphore::new(LOGINS_MAX)))
+        Derivations::of(LOGINS_MAX)
     }
 
     pub(crate) fn for_new_passwords() -> Derivations {
-        Derivations(Arc::new(Semaphore::new(NEW_PASSWORDS_MAX)))
+        Derivations::of(NEW_PASSWORDS_MAX)
+    }
+
+    fn of(turns: usize) -> Derivations {
+        Derivations { turns: Arc::new(Semaphore::new(turns)), addresses: Arc::default() }
+    }
+
+    fn addresses(&self) -> MutexGuard<'_, BTreeMap<Address, Party>> {
+        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// As [`Derivations::run`], behind all others that came `from` the same address, and a few of each other one.
+    pub(crate) async fn run_for<T: Send + 'static>(
+        &self,
+        from: Address,
+        tasks: &dyn Tasks,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, TaskFailed> {
+        let (_member, places) = self.join(from);
+        let _place = places.acquire().await.expect("it is never closed");
+        self.run(tasks, work).await
+    }
+
+    fn join(&self, from: Address) -> (Member<'_>, Arc<Semaphore>) {
+        let mut addresses = self.addresses();
+        let first = || Party { logins: 0, places: Arc::new(Semaphore::new(LOGINS_MAX)) };
+        let party = addresses.entry(from).or_insert_with(first);
+        party.logins += 1;
+        (Member(self, from), Arc::clone(&party.places))
     }
 
     /// Runs `work` when it is its turn.
@@ -31,7 +86,7 @@ impl Derivations {
         tasks: &dyn Tasks,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, TaskFailed> {
-        let turn = Arc::clone(&self.0).acquire_owned().await.expect("it is never closed");
+        let turn = Arc::clone(&self.turns).acquire_owned().await.expect("it is never closed");
         let in_turn = move || {
             let _turn = turn;
             work()
@@ -43,7 +98,6 @@ impl Derivations {
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
-    use std::sync::Mutex;
     use std::task::{Context, Waker};
 
     use benteng_host::{Fut, Task};
@@ -65,6 +119,29 @@ mod tests {
             self.0.lock().expect("no panic").push(work);
             Box::pin(std::future::pending())
         }
+    }
+
+    #[test]
+    fn i7_a_password_waits_behind_no_mob_of_another_address() {
+        let (derivations, held, done) =
+            (Derivations::for_logins(), Held::default(), Arc::new(Mutex::new(Vec::new())));
+        let login = |machine: u8| {
+            let (from, done) = (Address::of(([10, 0, 0, machine], 1).into()), Arc::clone(&done));
+            Box::pin(derivations.run_for(from, &held, move || done.lock().expect("no panic").push(machine)))
+        };
+        let mut logins: Vec<_> = [1; 100].into_iter().chain([2]).map(login).collect();
+        for _round in 0..2 {
+            for login in &mut logins {
+                assert!(login.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+            }
+            let begun = std::mem::take(&mut *held.0.lock().expect("no panic"));
+            // Each has its answer, and the next of the mob moves up.
+            logins.drain(..begun.len());
+            begun.into_iter().for_each(|work| work());
+        }
+        assert_eq!(*done.lock().expect("no panic"), [1, 1, 1, 1, 1, 1, 1, 2]);
+        drop(logins);
+        assert!(derivations.addresses().is_empty());
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use benteng_consensus::Group;
-use benteng_host::{Host, random_array, sleep, timeout};
+use benteng_host::{Address, Host, random_array, sleep, timeout};
 use benteng_meta::ids::SiteTime;
 use benteng_meta::{AccessKeyRow, Command, Mark, Role, Scram, UserRow, key, query};
 use bytes::Bytes;
@@ -121,9 +121,14 @@ impl Identity {
     }
 
     /// Checks a password; `None` if it is wrong or the user cannot log in. Takes as long either way.
-    /// The derivation runs on `Tasks::blocking`, when it is its turn.
+    /// The derivation runs on `Tasks::blocking`, when it is its turn; addresses take turns, and this one comes `from` there.
     /// With the user comes the salt of the password that was checked: a session keeps it for [`Identity::still`].
-    pub async fn login(&self, user: &str, password: &str) -> Result<Option<(Principal, Bytes)>> {
+    pub async fn login(
+        &self,
+        user: &str,
+        password: &str,
+        from: Address,
+    ) -> Result<Option<(Principal, Bytes)>> {
         let found = self.scram(user).await?;
         let (who, verifier) = match found {
             Some((who, verifier)) => (Some(who), verifier),
@@ -137,7 +142,7 @@ impl Identity {
         let password = Zeroizing::new(password.to_owned());
         let salt = verifier.salt.clone();
         let check = move || scram::verify(&password, &verifier);
-        let right = self.logins.run(self.host.tasks.as_ref(), check).await?;
+        let right = self.logins.run_for(from, self.host.tasks.as_ref(), check).await?;
         let who = match who.filter(|_| right) {
             // The wait for a turn may have outlasted what was known.
             Some(who) if who.confirmed => self.still(user, &salt).await?,

@@ -28,7 +28,6 @@ pub(crate) struct Counters {
     pub(crate) panics: Counter,
     pub(crate) overloads: Counter,
     pub(crate) dropped_silent: Counter,
-    pub(crate) accept_errors: Counter,
 }
 
 impl Counters {
@@ -53,7 +52,6 @@ impl Counters {
             panics: counter!("benteng_rpc_panics_total"),
             overloads: counter!("benteng_rpc_overloads_total"),
             dropped_silent: counter!("benteng_rpc_dropped_silent_total"),
-            accept_errors: counter!("benteng_rpc_accept_errors_total"),
         }
     }
 

@@ -2,11 +2,11 @@
 //! the tasks of the requests that came by it; when it ends, they end.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use benteng_host::{Listener, Seat, Seats, Slices, Stream, Task, sleep, timeout};
+use benteng_host::{Arrival, Entrance, Listener, Slices, Stream, Task, timeout};
 use benteng_meta::ids::NodeId;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -17,9 +17,6 @@ use crate::link::{End, Health, Link, Reader, write_loop};
 use crate::message::{Lane, Request};
 use crate::rpc::{Core, PREFACE, Welcome, read_preface, welcome};
 use crate::wire::Message;
-
-/// Wait after a failed accept (out of descriptors, most likely), instead of spinning.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A listening address. Dropping it stops accepting and ends what was accepted.
 pub struct Server {
@@ -42,28 +39,18 @@ pub(crate) async fn listen(core: Arc<Core>, addr: &str) -> Result<Server> {
     Ok(Server { local_addr, _task: task })
 }
 
-async fn accept_loop(core: Arc<Core>, mut listener: Box<dyn Listener>) {
+async fn accept_loop(core: Arc<Core>, listener: Box<dyn Listener>) {
     let mut connections: FuturesUnordered<Task> = FuturesUnordered::new();
-    let (seats, slices) =
-        (Seats::new(&core.host, "rpc", core.limits.connections), Slices::new(&core.host, "rpc"));
+    let mut entrance = Entrance::new(&core.host, "rpc", listener, core.limits.connections);
     loop {
         tokio::select! {
             biased;
             Some(_ended) = connections.next(), if !connections.is_empty() => {}
-            accepted = listener.accept() => match accepted {
-                Ok((stream, from)) => {
-                    let seat = seats.take().await;
-                    core.counters.accepted.increment(1);
-                    let serving = Box::pin(serve_stream(core.clone(), seat, slices.clone(), stream, from));
-                    connections.push(core.host.tasks.spawn("rpc connection", serving));
-                    slices.keep_up().await;
-                }
-                Err(e) => {
-                    core.counters.accept_errors.increment(1);
-                    tracing::warn!(error = %e, "cannot accept node connections");
-                    sleep(&*core.host.clock, ACCEPT_PAUSE).await;
-                }
-            },
+            arrival = entrance.next() => {
+                core.counters.accepted.increment(1);
+                let serving = Box::pin(serve_stream(core.clone(), arrival, entrance.slices().clone()));
+                connections.push(core.host.tasks.spawn("rpc connection", serving));
+            }
         }
     }
 }
@@ -88,14 +75,9 @@ impl Core {
 
 /// Handshake within its time, then the connection until it ends. Anybody can begin one: so it runs in `slices`, and
 /// gives its seat to a later one.
-async fn serve_stream(
-    core: Arc<Core>,
-    seat: Arc<Seat>,
-    slices: Slices,
-    stream: Box<dyn Stream>,
-    from: String,
-) {
-    let greeting = slices.run(None, Box::pin(greet(&core, seat.watch(stream), &from)));
+async fn serve_stream(core: Arc<Core>, Arrival { socket, seat }: Arrival, slices: Slices) {
+    let from = seat.peer();
+    let greeting = slices.run(seat.clone(), Box::pin(greet(&core, socket, from)));
     let greeted = tokio::select! {
         biased;
         greeted = timeout(&*core.host.clock, core.limits.dial, greeting) => greeted,
@@ -115,10 +97,14 @@ async fn serve_stream(
         Err(_) => format!("no handshake within {:?}", core.limits.dial),
     };
     core.counters.handshake_failures.increment(1);
-    tracing::warn!(from, why = failed, stranger = true, "refused a node connection");
+    tracing::warn!(%from, why = failed, stranger = true, "refused a node connection");
 }
 
-async fn greet(core: &Core, stream: Box<dyn Stream>, from: &str) -> Result<(Box<dyn Stream>, NodeId, Lane)> {
+async fn greet(
+    core: &Core,
+    stream: Box<dyn Stream>,
+    from: SocketAddr,
+) -> Result<(Box<dyn Stream>, NodeId, Lane)> {
     let (mut stream, node) = core.secure.accept(stream).await?;
     let broken = |why: String| Error::Handshake { peer: format!("node {node} at {from}"), why };
     let mut bytes = [0; PREFACE];

@@ -162,7 +162,7 @@ impl Drop for Record {
                     bytes_out,
                     length,
                     elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX),
-                    $($mark = true,)?
+                    $(peer = %self.note.peer, $mark = true,)?
                     "S3 request"
                 )
             };

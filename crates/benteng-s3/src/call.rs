@@ -1,5 +1,6 @@
 //! One request: who asks, what was learned before s3s saw it, and what is noted for the log.
 
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,6 +24,8 @@ pub(crate) const BODY_MAX: u64 = 5 << 30;
 pub(crate) struct Note {
     /// Request id, also in the answer.
     pub(crate) id: String,
+    /// Where it came from.
+    pub(crate) peer: SocketAddr,
     /// When its head was read.
     pub(crate) started: Mono,
     learned: Mutex<Learned>,
@@ -41,8 +44,8 @@ pub(crate) struct Learned {
 
 impl Note {
     /// A note of a request that begins now.
-    pub(crate) fn new(id: String, started: Mono) -> Note {
-        Note { id, started, learned: Mutex::default() }
+    pub(crate) fn new(id: String, peer: SocketAddr, started: Mono) -> Note {
+        Note { id, peer, started, learned: Mutex::default() }
     }
 
     /// What is known by now.

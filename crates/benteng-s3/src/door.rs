@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Host, Listener, Patient, Seat, Seats, Slices, Stream, Task, sleep, timeout};
+use benteng_host::{Arrival, Entrance, Host, Patient, Seat, Stream, Task, timeout};
 use benteng_identity::Identity;
 use benteng_objects::Objects;
 use futures::stream::FuturesUnordered;
@@ -25,8 +25,6 @@ use crate::service::Operations;
 
 /// Buffer of one connection for heads and for what is read ahead of a body.
 const BUFFER_BYTES: usize = 64 << 10;
-/// A new socket is tried again after this when the machine has no descriptors left.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// A client that is still taking the last bytes of an answer has this long when its seat is needed.
 const LEAVE_WITHIN: Duration = Duration::from_secs(2);
 
@@ -63,7 +61,7 @@ pub struct S3Options {
     /// A client must take bytes at least this often, and a body bring
     /// [`BODY_RATE_MIN`](benteng_objects::BODY_RATE_MIN) on the average of this time.
     pub idle_timeout: Duration,
-    /// Connections at once. One more lets go of the one that has been idle the longest; with a request under way
+    /// Connections at once. One more lets go of an idle one; with a request under way
     /// on each of them it waits.
     pub connections_max: usize,
     /// Requests under way are given this long when the door stops.
@@ -115,9 +113,9 @@ impl S3Door {
         let addr = listener.local_addr();
         let (stop, stopping) = watch::channel(false);
         let (clock, stop_within) = (Arc::clone(&host.clock), options.stop_within);
-        let seats = Seats::new(&host, "s3", options.connections_max);
-        let serving = Serving { host: host.clone(), front: Arc::new(front), options, stopping, seats };
-        let accept = host.tasks.spawn("s3 accept", Box::pin(accept(listener, serving)));
+        let entrance = Entrance::new(&host, "s3", listener, options.connections_max);
+        let serving = Serving { host: host.clone(), front: Arc::new(front), options, stopping };
+        let accept = host.tasks.spawn("s3 accept", Box::pin(accept(entrance, serving)));
         tracing::info!(%addr, "S3 door is open");
         Ok(S3Door { addr, stop, accept, clock, stop_within })
     }
@@ -147,13 +145,12 @@ struct Serving {
     front: Arc<Front>,
     options: S3Options,
     stopping: watch::Receiver<bool>,
-    seats: Arc<Seats>,
 }
 
 /// Accepts connections until the door stops, then waits for those that are left.
-async fn accept(mut listener: Box<dyn Listener>, serving: Serving) {
+async fn accept(mut entrance: Entrance, serving: Serving) {
     let mut connections: FuturesUnordered<Task> = FuturesUnordered::new();
-    let (mut stopping, slices) = (serving.stopping.clone(), Slices::new(&serving.host, "s3"));
+    let mut stopping = serving.stopping.clone();
     loop {
         tokio::select! {
             biased;
@@ -163,29 +160,15 @@ async fn accept(mut listener: Box<dyn Listener>, serving: Serving) {
                     tracing::error!(error = %e, "an S3 connection failed");
                 }
             }
-            accepted = listener.accept() => match accepted {
-                Ok((stream, peer)) => {
-                    let seat = tokio::select! {
-                        biased;
-                        () = stopped(&mut stopping) => break,
-                        seat = serving.seats.take() => seat,
-                    };
-                    let run = Box::pin(connection(seat.watch(stream), peer, seat.clone(), serving.clone()));
-                    let run = Box::pin(seat.serve(slices.run(Some(seat.clone()), run)));
-                    connections.push(serving.host.tasks.spawn("s3 connection", run));
-                    #[allow(clippy::cast_precision_loss)] // counts of connections are small
-                    metrics::gauge!("benteng_s3_connections").set(serving.seats.taken() as f64);
-                    slices.keep_up().await;
-                }
-                Err(e) => {
-                    // Out of descriptors, most likely: connections that end give some back.
-                    tracing::warn!(error = %e, "a connection could not be accepted; trying again");
-                    sleep(serving.host.clock.as_ref(), ACCEPT_PAUSE).await;
-                }
-            },
+            Arrival { socket, seat } = entrance.next() => {
+                let run = Box::pin(connection(socket, seat.clone(), serving.clone()));
+                connections.push(serving.host.tasks.spawn("s3 connection", entrance.serve(&seat, run)));
+                #[allow(clippy::cast_precision_loss)] // counts of connections are small
+                metrics::gauge!("benteng_s3_connections").set(entrance.taken() as f64);
+            }
         }
     }
-    drop(listener);
+    drop(entrance);
     while connections.next().await.is_some() {}
 }
 
@@ -195,13 +178,13 @@ struct Seated {
     waits: Arc<AtomicBool>,
 }
 
-async fn connection(stream: Box<dyn Stream>, peer: String, seat: Arc<Seat>, serving: Serving) {
-    let clock = Arc::clone(&serving.host.clock);
+async fn connection(stream: Box<dyn Stream>, seat: Arc<Seat>, serving: Serving) {
+    let (clock, peer) = (Arc::clone(&serving.host.clock), seat.peer());
     let stream = Patient::new(stream, Arc::clone(&clock), serving.options.idle_timeout);
     let waits = stream.waits();
     let seated = Seated { seat, waits };
     match &serving.options.tls {
-        None => http(stream, peer, seated, serving).await,
+        None => http(stream, seated, serving).await,
         Some(config) => {
             let handshake = TlsAcceptor::from(Arc::clone(config)).accept(stream);
             let handshake = timeout(clock.as_ref(), serving.options.header_timeout, handshake);
@@ -210,7 +193,7 @@ async fn connection(stream: Box<dyn Stream>, peer: String, seat: Arc<Seat>, serv
                 () = seated.seat.asked_to_leave() => return,
             };
             match shaken {
-                Ok(Ok(stream)) => http(stream, peer, seated, serving).await,
+                Ok(Ok(stream)) => http(stream, seated, serving).await,
                 Ok(Err(e)) => tracing::debug!(%peer, error = %e, "TLS handshake failed"),
                 Err(_) => tracing::debug!(%peer, "TLS handshake took too long"),
             }
@@ -218,7 +201,7 @@ async fn connection(stream: Box<dyn Stream>, peer: String, seat: Arc<Seat>, serv
     }
 }
 
-async fn http<S>(stream: S, peer: String, seated: Seated, mut serving: Serving)
+async fn http<S>(stream: S, seated: Seated, mut serving: Serving)
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin + Send + 'static,
 {
@@ -266,7 +249,7 @@ where
     };
     if let Err(e) = ended {
         // Clients hang up all the time; what we broke off ourselves is logged where it failed.
-        tracing::debug!(%peer, error = %e, "S3 connection ended early");
+        tracing::debug!(peer = %seat.peer(), error = %e, "S3 connection ended early");
     }
 }
 

@@ -83,7 +83,7 @@ impl Front {
     pub(crate) async fn handle(&self, request: Request<Incoming>, seat: Arc<Seat>) -> Response<Answer> {
         let busy = seat.busy();
         let id = hex::encode_upper(random_array::<8>(self.host.random.as_ref()));
-        let note = Arc::new(Note::new(id, self.host.clock.now()));
+        let note = Arc::new(Note::new(id, seat.peer(), self.host.clock.now()));
         let (parts, incoming) = request.into_parts();
         let waits = parts.headers.contains_key(EXPECT);
         let intake = Intake::new(incoming, Arc::clone(&self.host.clock), self.idle);

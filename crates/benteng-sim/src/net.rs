@@ -5,6 +5,7 @@
 //! a crashed host hangs until that boots. Callers bring deadlines and then drop the stream.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -92,11 +93,11 @@ impl Listener for Bound {
         self.local.clone()
     }
 
-    fn accept(&mut self) -> BoxFuture<'_, Result<(Box<dyn Stream>, String)>> {
+    fn accept(&mut self) -> BoxFuture<'_, Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, peer) =
                 self.inner.accept().await.map_err(|e| Error::new("accept on", &self.local, e))?;
-            Ok((self.net.stream(stream), peer.to_string()))
+            Ok((self.net.stream(stream), peer))
         })
     }
 }
@@ -166,7 +167,7 @@ mod tests {
             let mut listener = net.listen("server:7404").await?;
             loop {
                 let (mut connection, peer) = listener.accept().await?;
-                assert!(peer.contains(':'), "{peer}");
+                assert_eq!(peer.ip(), turmoil::lookup("client"));
                 let mut all = Vec::new();
                 connection.read_to_end(&mut all).await?;
                 connection.write_all(&all).await?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Fut, Host, Listener, Seat, Seats, Slices, Task, random_array, sleep, timeout};
+use benteng_host::{Arrival, Entrance, Fut, Host, Listener, Seat, Task, random_array, timeout};
 use benteng_identity::{Identity, Principal, Scram};
 use benteng_lake::Lake;
 use datafusion::execution::context::SessionContext;
@@ -18,7 +18,7 @@ use crate::sessions::Sessions;
 use crate::wire::Socket;
 use crate::{catalog, startup};
 
-/// Sockets beyond the bound of sessions, for logins and cancel requests. One more takes the seat of the oldest of those.
+/// Sockets beyond the bound of sessions, for logins and cancel requests. One more takes the seat of one of those.
 const SPARE: usize = 1024;
 /// How long `stop` waits for connections to say goodbye.
 const GOODBYE: Duration = Duration::from_secs(5);
@@ -178,10 +178,10 @@ impl PgDoor {
     }
 }
 
-fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Receiver<bool>) -> Fut<()> {
+fn accept(door: Arc<Door>, listener: Box<dyn Listener>, stopping: watch::Receiver<bool>) -> Fut<()> {
     Box::pin(async move {
-        let (mut stop, slices) = (stopping.clone(), Slices::new(&door.host, "sql"));
-        let seats = Seats::new(&door.host, "sql", door.options.max_connections + SPARE);
+        let mut stop = stopping.clone();
+        let mut entrance = Entrance::new(&door.host, "sql", listener, door.options.max_connections + SPARE);
         // Each client's task is owned here: dropping the set ends them all.
         let mut clients: FuturesUnordered<Task> = FuturesUnordered::new();
         loop {
@@ -193,24 +193,13 @@ fn accept(door: Arc<Door>, mut listener: Box<dyn Listener>, stopping: watch::Rec
                         tracing::error!(error = %e, "sql connection failed");
                     }
                 }
-                accepted = listener.accept() => match accepted {
-                    Ok((socket, peer)) => {
-                        // Never for long: sessions cannot take all seats.
-                        let seat = seats.take().await;
-                        let client = serve(Arc::clone(&door), seat.clone(), socket, peer, stopping.clone());
-                        let client = seat.serve(slices.run(Some(seat.clone()), Box::pin(client)));
-                        clients.push(door.host.tasks.spawn("sql client", Box::pin(client)));
-                        slices.keep_up().await;
-                    }
-                    Err(e) => {
-                        // Out of descriptors, most likely: wait until connections have gone.
-                        tracing::warn!(error = %e, "sql connection not accepted");
-                        sleep(door.host.clock.as_ref(), Duration::from_millis(100)).await;
-                    }
-                },
+                Arrival { socket, seat } = entrance.next() => {
+                    let client = Box::pin(serve(Arc::clone(&door), seat.clone(), socket, stopping.clone()));
+                    clients.push(door.host.tasks.spawn("sql client", entrance.serve(&seat, client)));
+                }
             }
         }
-        drop(listener);
+        drop(entrance);
         while clients.next().await.is_some() {}
     })
 }
@@ -221,31 +210,26 @@ pub(crate) async fn told_to_stop(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-async fn serve(
-    door: Arc<Door>,
-    seat: Arc<Seat>,
-    socket: Socket,
-    peer: String,
-    stopping: watch::Receiver<bool>,
-) {
+async fn serve(door: Arc<Door>, seat: Arc<Seat>, socket: Socket, stopping: watch::Receiver<bool>) {
     metrics::counter!("benteng_sql_connections_total").increment(1);
-    let login = startup::begin(&door, seat.watch(socket), stopping.clone());
+    let peer = seat.peer();
+    let login = startup::begin(&door, socket, peer, stopping.clone());
     let begun = tokio::select! {
         biased;
         begun = timeout(door.host.clock.as_ref(), door.options.login_timeout, login) => begun,
         () = seat.asked_to_leave() => {
-            return tracing::info!(peer, stranger = true, "sql login gave its seat to a later one");
+            return tracing::info!(%peer, stranger = true, "sql login gave its seat to a later one");
         }
     };
     match begun {
         Ok(Some(connection)) => {
             seat.prove();
             let _busy = seat.busy();
-            tracing::info!(peer, principal = connection.user(), "sql session opened");
+            tracing::info!(%peer, principal = connection.user(), "sql session opened");
             connection.run(stopping).await;
         }
         // A cancel request, a refused login, or a client that went: told and logged there.
         Ok(None) => {}
-        Err(_) => tracing::info!(peer, stranger = true, "sql login took too long"),
+        Err(_) => tracing::info!(%peer, stranger = true, "sql login took too long"),
     }
 }

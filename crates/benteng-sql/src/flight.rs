@@ -28,7 +28,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow_flight::flight_service_server::FlightServiceServer;
-use benteng_host::{Host, Seats, Task, timeout};
+use benteng_host::{Entrance, Host, Task, timeout};
 use benteng_lake::Lake;
 use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
@@ -68,7 +68,7 @@ pub struct Options {
     pub listen: String,
     /// TLS; `None`: plain, for loopback only.
     pub tls: Option<Arc<ServerConfig>>,
-    /// Connections at one time. One more lets go of the one that has been idle the longest.
+    /// Connections at one time. One more lets go of an idle one.
     pub connections_max: usize,
     /// Statements at one time, on all connections; further ones wait, then are told 53300.
     pub statements_max: usize,
@@ -136,7 +136,8 @@ impl FlightDoor {
             config.alpn_protocols = vec![b"h2".to_vec()];
             TlsAcceptor::from(Arc::new(config))
         });
-        let (seats, limit) = (Seats::new(&host, "flight", options.connections_max), options.message_bytes);
+        let entrance = Entrance::new(&host, "flight", listener, options.connections_max);
+        let limit = options.message_bytes;
         let door = Door {
             logins: Logins::new(&host, Box::new(callers), lake.clone(), template, options.login_idle),
             host: host.clone(),
@@ -148,8 +149,8 @@ impl FlightDoor {
         };
         let door = Arc::new(door);
         let calls = FlightServiceServer::new(Calls(Arc::clone(&door))).max_decoding_message_size(limit);
-        let shared = Shared { host: host.clone(), door, calls, tls, seats, stopping };
-        let accepting = host.tasks.spawn("flight door", accept::accept(listener, shared));
+        let shared = Shared { host: host.clone(), door, calls, tls, stopping };
+        let accepting = host.tasks.spawn("flight door", accept::accept(entrance, shared));
         tracing::info!(%addr, "flight sql door open");
         Ok(FlightDoor { addr, host, stop, accepting })
     }

@@ -1,6 +1,7 @@
 //! From the first byte to a session: TLS, cancel requests, SCRAM, settings of the client.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
@@ -59,12 +60,13 @@ impl From<SqlError> for NoSession {
 pub(crate) async fn begin(
     door: &Arc<Door>,
     socket: Socket,
+    peer: SocketAddr,
     stopping: watch::Receiver<bool>,
 ) -> Option<Connection> {
     let (mut wire, parameters) = match first(door, socket).await {
         Ok(begun) => begun,
         Err((wire, why)) => {
-            tell(wire, why).await;
+            tell(wire, peer, why).await;
             return None;
         }
     };
@@ -74,20 +76,20 @@ pub(crate) async fn begin(
             Some(connection)
         }
         Ok(_) => {
-            tell(Some(wire), SqlError::fatal("57P01", "the node is stopping").into()).await;
+            tell(Some(wire), peer, SqlError::fatal("57P01", "the node is stopping").into()).await;
             None
         }
         Err(why) => {
-            tell(Some(wire), why).await;
+            tell(Some(wire), peer, why).await;
             None
         }
     }
 }
 
-async fn tell(wire: Option<Wire>, why: NoSession) {
+async fn tell(wire: Option<Wire>, peer: SocketAddr, why: NoSession) {
     let (Some(mut wire), NoSession::Told(error)) = (wire, why) else { return };
     metrics::counter!("benteng_sql_logins_refused_total", "sqlstate" => error.code).increment(1);
-    tracing::info!(sqlstate = error.code, stranger = true, "sql login refused");
+    tracing::info!(%peer, sqlstate = error.code, stranger = true, "sql login refused");
     if wire.put(&error.response()).is_ok() {
         wire.close().await;
     }

@@ -36,7 +36,7 @@ impl Callers for Users {
         credential: Credential,
     ) -> BoxFuture<'static, Result<Option<(Principal, Bytes)>, benteng_identity::Error>> {
         let user = match credential {
-            Credential::Password { user, password } => password.same_as(PASSWORD).then_some(user),
+            Credential::Password { user, password, .. } => password.same_as(PASSWORD).then_some(user),
             Credential::Key { id, secret } => {
                 (id == "BTANA" && secret.same_as("rahasia-juga")).then(|| "ana".into())
             }

@@ -95,13 +95,13 @@ impl Listener for Bound {
         self.local.clone()
     }
 
-    fn accept(&mut self) -> BoxFuture<'_, Result<(Box<dyn Stream>, String)>> {
+    fn accept(&mut self) -> BoxFuture<'_, Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, peer) =
                 self.inner.accept().await.map_err(|e| Error::new("accept on", &self.local, e))?;
             let set = stream.set_nodelay(true).and_then(|()| keep_alive(&stream));
             set.map_err(|e| Error::new("accept on", &self.local, e))?;
-            Ok((Box::new(stream) as Box<dyn Stream>, peer.to_string()))
+            Ok((Box::new(stream) as Box<dyn Stream>, peer))
         })
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use tokio::task::yield_now;
 
 use super::*;
+use crate::address::peer;
 use crate::{Fut, Mono, Seats, Task, Wall};
 
 const LIGHT: Duration = Duration::from_micros(50);
@@ -67,19 +68,23 @@ impl Door {
         Door::of(self.worked.clone(), self.host.clone())
     }
 
-    fn open(&self, seat: Option<Arc<Seat>>, connection: impl Future<Output = ()> + Send + 'static) -> Task {
-        self.host.tasks.spawn("connection", Box::pin(self.slices.run(seat, Box::pin(connection))))
+    fn open(&self, connection: impl Future<Output = ()> + Send + 'static) -> Task {
+        self.host.tasks.spawn("connection", Box::pin(self.slices.run_unseated(peer(1), Box::pin(connection))))
     }
 
     /// So many connections of strangers, each run of which answers a request that takes `each`.
     fn eager(&self, count: usize, each: Duration) -> Vec<Eager> {
+        self.eager_from(peer(1), count, each)
+    }
+
+    fn eager_from(&self, from: SocketAddr, count: usize, each: Duration) -> Vec<Eager> {
         let one = |_| {
             let (worked, runs) = (self.worked.clone(), Arc::new(AtomicU32::new(0)));
             let counted = runs.clone();
-            let seat = self.seats.take().now_or_never().expect("it is free");
+            let seat = self.seats.take(from).now_or_never().expect("it is free");
             let own = seat.clone();
-            let _task = self.open(
-                Some(seat.clone()),
+            let connection = self.slices.run(
+                seat.clone(),
                 poll_fn(move |cx| {
                     drop(seat.busy());
                     worked.pass(each);
@@ -88,7 +93,7 @@ impl Door {
                     Poll::Pending
                 }),
             );
-            Eager { runs, seat: own, _task }
+            Eager { runs, seat: own, _task: self.host.tasks.spawn("connection", Box::pin(connection)) }
         };
         (0..count).map(one).collect()
     }
@@ -157,6 +162,21 @@ async fn i7_who_is_proven_waits_with_no_stranger_and_only_while_he_is() {
 }
 
 #[tokio::test]
+async fn i7_strangers_take_turns_by_address_and_users_by_connection() {
+    let door = Door::new();
+    let (many, few) = (door.eager(500, LIGHT), door.eager_from(peer(2), 50, LIGHT));
+    let share = async || {
+        door.work(LIGHT * 20_000).await;
+        let _ = (runs(&many), runs(&few));
+        door.work(LIGHT * 11_000).await;
+        runs(&few).iter().sum::<u32>()
+    };
+    assert!(share().await.abs_diff(5500) < 100, "one of two addresses");
+    many.iter().chain(&few).for_each(|connection| connection.seat.prove());
+    assert!(share().await.abs_diff(1000) < 100, "50 of 550 connections");
+}
+
+#[tokio::test]
 async fn i7_strangers_at_all_doors_share_the_slices_of_one_and_each_door_has_as_much() {
     let first = Door::new();
     let doors: Vec<Door> = (0..6).map(|_| first.beside()).collect();
@@ -208,7 +228,7 @@ async fn i7_a_door_accepts_no_faster_than_it_shakes_hands() {
     let (mut accepted, shaken) = (Vec::new(), Arc::new(AtomicU32::new(0)));
     for count in 1..=2000 {
         let (worked, done) = (door.worked.clone(), shaken.clone());
-        accepted.push(door.open(None, async move {
+        accepted.push(door.open(async move {
             worked.pass(HEAVY);
             done.fetch_add(1, SeqCst);
             std::future::pending::<()>().await;
@@ -226,13 +246,13 @@ async fn i7_a_door_accepts_no_faster_than_it_shakes_hands() {
 async fn a_client_is_not_judged_by_the_time_that_it_stands_in_line() {
     let door = Door::new();
     let judged = timeout_out_of_line(&*door.worked, 10 * HEAVY, std::future::pending::<()>());
-    let mut connection = Box::pin(door.slices.run(None, Box::pin(judged)));
+    let mut connection = Box::pin(door.slices.run_unseated(peer(1), Box::pin(judged)));
     let mut after = |time| {
         door.worked.pass(time);
         (&mut connection).now_or_never()
     };
     assert_eq!((after(Duration::ZERO), after(6 * HEAVY)), (None, None));
-    let held = door.slices.0.strangers.take(0, &mut Duration::default()).await;
+    let held = door.slices.0.strangers.take(0, Address::ANY, &mut Duration::default()).await;
     assert_eq!(after(Duration::ZERO), None);
     drop(held);
     assert_eq!((after(1000 * HEAVY), after(3 * HEAVY), after(HEAVY)), (None, None, Some(Err(Elapsed))));
@@ -241,9 +261,9 @@ async fn a_client_is_not_judged_by_the_time_that_it_stands_in_line() {
 #[tokio::test]
 async fn who_leaves_or_panics_keeps_nobody_waiting() {
     let door = Door::new();
-    let held = door.slices.0.strangers.take(0, &mut Duration::default()).await;
+    let held = door.slices.0.strangers.take(0, Address::ANY, &mut Duration::default()).await;
     let queued = || {
-        let mut waiting = Box::pin(door.slices.run(None, std::future::ready(())));
+        let mut waiting = Box::pin(door.slices.run_unseated(peer(1), std::future::ready(())));
         assert!((&mut waiting).now_or_never().is_none());
         waiting
     };
@@ -254,7 +274,7 @@ async fn who_leaves_or_panics_keeps_nobody_waiting() {
     drop(handed);
     assert!(last.now_or_never().is_some());
 
-    assert!(door.open(None, async { panic!("a planted panic") }).await.is_err());
+    assert!(door.open(async { panic!("a planted panic") }).await.is_err());
     let pausing = door.eager(1, 8 * SLICE);
     door.work(8 * SLICE).await;
     drop(pausing);
@@ -269,7 +289,7 @@ async fn all_workers_serve_connections_at_once() {
     let all = Arc::new(Barrier::new(3));
     let meeting = |_| {
         let all = all.clone();
-        door.open(None, async move { _ = all.wait() })
+        door.open(async move { _ = all.wait() })
     };
     futures::future::try_join_all((0..3).map(meeting)).await.expect("none panics");
     let crowd = door.eager(50, LIGHT);

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
+use crate::address::peer;
 use crate::{Fut, Host, Seats};
 
 const ROOM: usize = SEATS_MIN * ROOM_A_SEAT;
@@ -19,7 +20,11 @@ struct Client {
 impl Client {
     /// One that counts for so many bytes more than a silent one.
     fn at(door: &Arc<Seats>, holds: usize) -> Client {
-        let seat = door.take().now_or_never().expect("a seat is free");
+        Client::of(1, door, holds)
+    }
+
+    fn of(machine: u16, door: &Arc<Seats>, holds: usize) -> Client {
+        let seat = door.take(peer(machine)).now_or_never().expect("a seat is free");
         let connection = Box::pin(seat.serve(std::future::pending()));
         seat.holds(holds / 2);
         Client { seat, connection }
@@ -56,6 +61,18 @@ async fn i7_a_mob_pushes_out_its_own() {
     assert_eq!(there, [vec![false; 300 - left], vec![true; left]].concat());
     drop((elsewhere, user, newcomer, mob));
     assert_eq!(held(&host), 0);
+}
+
+#[tokio::test]
+async fn i7_a_mob_that_comes_again_and_again_pushes_out_nobody_of_another_address() {
+    let (_host, [door]) = doors();
+    let (mut near, mut far) = (Client::of(1, &door, 2000), Client::of(2, &door, 2000));
+    let mut mob = Vec::new();
+    for _ in 0..20_000 {
+        mob.push(Client::of(1, &door, MIB));
+        mob.retain_mut(Client::is_there);
+    }
+    assert!(far.is_there() && !near.is_there());
 }
 
 #[tokio::test]
@@ -128,7 +145,8 @@ proptest! {
     ) {
         let mut ledger = Ledger::default();
         let doors = [ledger.open(1), ledger.open(1), ledger.open(1)];
-        let tickets: Vec<_> = (0..12).map(|who| ledger.ticket(doors[who % 3])).collect();
+        let addresses = [1, 2].map(|machine| Address::of(peer(machine)));
+        let tickets: Vec<_> = (0..12).map(|who| ledger.ticket(doors[who % 3], addresses[who % 2])).collect();
         let mut model = BTreeMap::new();
         for (step, who, bytes) in steps {
             match step {
@@ -147,6 +165,9 @@ proptest! {
             }
             let held: usize = ledger.doors.iter().map(|door| door.bytes).sum();
             prop_assert!(held <= ROOM && held == model.values().sum::<usize>());
+            let parties = || ledger.doors.iter().flat_map(|door| door.addresses.values());
+            prop_assert_eq!(parties().map(|party| party.bytes).sum::<usize>(), held);
+            prop_assert!(parties().all(|party| !party.strangers.is_empty()));
         }
     }
 }

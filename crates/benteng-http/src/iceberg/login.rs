@@ -15,7 +15,7 @@ use super::fault::Fault;
 use super::token::{Claim, Tokens};
 use super::{Shared, names};
 use crate::body::whole;
-use crate::caller::{Caller, Gate, credential, refused, unconfirmed};
+use crate::caller::{Caller, Gate, credential, unconfirmed};
 use crate::{Credential, Proof};
 
 /// Bytes of the form that asks for a token: anybody may send one.
@@ -36,15 +36,13 @@ pub(super) async fn caller(shared: &Shared, gate: &Gate, headers: &HeaderMap) ->
 async fn prove(shared: &Shared, gate: &Gate, shown: Credential) -> Result<(Principal, Proof), Fault> {
     match shown {
         Credential::Bearer(token) if Tokens::is_one(&token) => {
+            let ended =
+                || Fault::from(gate.refuse("the token has ended or is none of this site; get a new one"));
             let claim = shared.tokens.read(&token, shared.now()).ok_or_else(ended)?;
             shared.bearer(claim).await?.ok_or_else(ended)
         }
         other => Ok(gate.prove(other).await?),
     }
-}
-
-fn ended() -> Fault {
-    refused("the token has ended or is none of this site; get a new one").into()
 }
 
 impl Shared {

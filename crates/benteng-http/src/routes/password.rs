@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::json;
 use crate::api::{PasswordRequest, ResetChallenge, ResetRequest};
-use crate::caller::{Caller, Gate, refused};
+use crate::caller::{Caller, Gate};
 use crate::{ApiError, Proof, Services};
 
 #[derive(Clone)]
@@ -75,7 +75,9 @@ async fn reset(
     let new = Zeroizing::new(request.password);
     let was = passwords.identity.salt(&user).await?;
     if !passwords.reset_key.allows(&user, &was, &new, &request.proof) {
-        return Err(refused("the proof is not of this site's root key, or the password has changed since"));
+        return Err(
+            gate.refuse("the proof is not of this site's root key, or the password has changed since")
+        );
     }
     gate.keep();
     tracing::warn!(user, "password about to be reset by the root key");

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 use axum::body::Body;
 use axum::routing::get;
+use benteng_host::{Address, Seats};
 use benteng_identity::Principal;
 use benteng_meta::Role;
 use http::Request;
@@ -10,7 +11,8 @@ use http_body_util::BodyExt;
 
 use super::*;
 use crate::api::*;
-use crate::{Admin, AdminAuth, Credential, Drain, ObjectNames, Proof};
+use crate::door::Visit;
+use crate::{Admin, Credential, Drain, ObjectNames, Proof};
 
 struct FakeNode;
 
@@ -55,7 +57,11 @@ struct FakeAuth;
 #[async_trait]
 impl AdminAuth for FakeAuth {
     /// A token is a role; `BEFORE>AFTER` is one that changes while its request comes.
-    async fn principal(&self, credential: Credential) -> Result<Option<(Principal, Proof)>, ApiError> {
+    async fn principal(
+        &self,
+        credential: Credential,
+        _: Address,
+    ) -> Result<Option<(Principal, Proof)>, ApiError> {
         let Credential::Bearer(token) = credential else { return Ok(None) };
         let token = token.as_str();
         let (before, after) = token.split_once('>').unwrap_or((token, token));
@@ -77,7 +83,7 @@ fn app() -> Router {
     let admin = site::routes(Arc::new(FakeNode)).merge(defect);
     finish(
         Router::new().nest("/admin/v1", admin),
-        Gate::new(Arc::new(FakeAuth)),
+        Arc::new(FakeAuth),
         Arc::new(benteng_host::real::SystemEntropy::new()),
     )
 }
@@ -101,8 +107,10 @@ async fn ask(method: &str, path: &str, token: Option<&str>, body: impl Into<Body
     (status, text)
 }
 
-async fn tower_call(app: &mut Router, request: Request<Body>) -> Response {
+async fn tower_call(app: &mut Router, mut request: Request<Body>) -> Response {
     use hyper::service::Service;
+    let seat = Seats::new(&benteng_host::real::host(), "http", 1).take(([127, 0, 0, 1], 1).into()).await;
+    request.extensions_mut().insert(Visit::new(seat));
     let service = hyper_util::service::TowerToHyperService::new(app.clone());
     service.call(request).await.expect("the router's own error type has no values")
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -99,10 +100,10 @@ impl Listener for Door {
         self.addr.clone()
     }
 
-    fn accept(&mut self) -> BoxFuture<'_, Result<(Box<dyn Stream>, String)>> {
+    fn accept(&mut self) -> BoxFuture<'_, Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async move {
             match self.incoming.recv().await {
-                Some(stream) => Ok((stream, "mem:0".to_owned())),
+                Some(stream) => Ok((stream, ([127, 0, 0, 1], 0).into())),
                 None => std::future::pending().await,
             }
         })

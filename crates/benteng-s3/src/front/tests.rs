@@ -139,7 +139,8 @@ fn connect_on(host: Host, fake: impl S3) -> DuplexStream {
     let service = hyper::service::service_fn(move |request| {
         let front = Arc::clone(&front);
         async move {
-            let seat = benteng_host::Seats::new(&benteng_host::real::host(), "s3", 1).take().await;
+            let seats = benteng_host::Seats::new(&benteng_host::real::host(), "s3", 1);
+            let seat = seats.take(([127, 0, 0, 1], 1).into()).await;
             Ok::<_, std::convert::Infallible>(front.handle(request, seat).await)
         }
     });

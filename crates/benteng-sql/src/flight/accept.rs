@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use arrow_flight::flight_service_server::FlightServiceServer;
-use benteng_host::{Fut, Host, Listener, Seat, Seats, Slices, Stream, Task, sleep, timeout};
+use benteng_host::{Arrival, Entrance, Fut, Host, Seat, Stream, Task, timeout};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -46,14 +46,13 @@ pub(super) struct Shared {
     pub(super) door: Arc<Door>,
     pub(super) calls: FlightServiceServer<Calls>,
     pub(super) tls: Option<TlsAcceptor>,
-    pub(super) seats: Arc<Seats>,
     pub(super) stopping: watch::Receiver<bool>,
 }
 
 /// Accepts connections until the door stops, then waits for those that are open.
-pub(super) fn accept(mut listener: Box<dyn Listener>, shared: Shared) -> Fut<()> {
+pub(super) fn accept(mut entrance: Entrance, shared: Shared) -> Fut<()> {
     Box::pin(async move {
-        let (mut stop, slices) = (shared.stopping.clone(), Slices::new(&shared.host, "flight"));
+        let mut stop = shared.stopping.clone();
         // Each client's task is owned here: dropping the set ends them all.
         let mut clients: FuturesUnordered<Task> = FuturesUnordered::new();
         loop {
@@ -65,27 +64,13 @@ pub(super) fn accept(mut listener: Box<dyn Listener>, shared: Shared) -> Fut<()>
                         tracing::error!(error = %e, "flight sql connection failed");
                     }
                 }
-                accepted = listener.accept() => match accepted {
-                    Ok((socket, _peer)) => {
-                        let seat = tokio::select! {
-                            biased;
-                            () = told_to_stop(&mut stop) => break,
-                            seat = shared.seats.take() => seat,
-                        };
-                        let client = Box::pin(serve(seat.watch(socket), seat.clone(), shared.clone()));
-                        let client = seat.serve(slices.run(Some(seat.clone()), client));
-                        clients.push(shared.host.tasks.spawn("flight client", Box::pin(client)));
-                        slices.keep_up().await;
-                    }
-                    Err(e) => {
-                        // Out of descriptors, most likely: wait until connections have gone.
-                        tracing::warn!(error = %e, "flight sql connection not accepted");
-                        sleep(shared.host.clock.as_ref(), Duration::from_millis(100)).await;
-                    }
-                },
+                Arrival { socket, seat } = entrance.next() => {
+                    let client = Box::pin(serve(socket, seat.clone(), shared.clone()));
+                    clients.push(shared.host.tasks.spawn("flight client", entrance.serve(&seat, client)));
+                }
             }
         }
-        drop(listener);
+        drop(entrance);
         while clients.next().await.is_some() {}
     })
 }
@@ -155,7 +140,8 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Answering {
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
-    fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
+    fn call(&self, mut request: hyper::Request<Incoming>) -> Self::Future {
+        request.extensions_mut().insert(self.seat.peer());
         self.seat.holds_call(request.headers());
         let door = Arc::clone(&self.door);
         let headers =
@@ -166,7 +152,7 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Answering {
             let Some(headers) = headers else { return answer.await };
             // Once awaited, `answer` gathers a whole message: not a stranger's (I7). It looks the caller up again,
             // since a login may end while its message is on the way.
-            if let Err(e) = door.logins.caller(&headers).await {
+            if let Err(e) = door.logins.caller(&headers, seat.peer()).await {
                 return Ok(status(&e).into_http::<Body>());
             }
             seat.prove();

@@ -2,13 +2,14 @@
 //! a token by itself. The user is looked up at each call: whoever was deleted, lost a role or has another
 //! password is out at once.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, URL_SAFE_NO_PAD};
 use base64::engine::{DecodePaddingMode, Engine as _};
-use benteng_host::{Host, random_array};
+use benteng_host::{Address, Host, random_array};
 use benteng_identity::{Identity, Principal, Role, Secret};
 use benteng_lake::{Lake, LakeSession};
 use bytes::Bytes;
@@ -44,6 +45,8 @@ pub enum Credential {
         user: String,
         /// Its SQL password.
         password: Secret,
+        /// It waits behind the others of this address.
+        from: Address,
     },
     /// An access key of a user, as for S3.
     Key {
@@ -78,7 +81,9 @@ impl Callers for Identity {
         let identity = self.clone();
         Box::pin(async move {
             match credential {
-                Credential::Password { user, password } => identity.login(&user, password.expose()).await,
+                Credential::Password { user, password, from } => {
+                    identity.login(&user, password.expose(), from).await
+                }
                 Credential::Key { id, secret } => {
                     let found = identity.access_key(&id).await?;
                     Ok(found
@@ -158,19 +163,19 @@ impl Logins {
     /// Checks user and password of a handshake; returns the token of the new login.
     ///
     /// Errors: 28000, 28P01; 42501 for a user who may not run SQL; 57P03 without a quorum.
-    pub(super) async fn begin(&self, headers: &MetadataMap) -> Result<String, SqlError> {
+    pub(super) async fn begin(&self, headers: &MetadataMap, peer: SocketAddr) -> Result<String, SqlError> {
         let Some(Shown::Basic { user, password }) = shown(headers)? else {
             return Err(
                 SqlError::new("28000", "a handshake needs user and password").hint("send them as `Basic`")
             );
         };
-        let credential = Credential::Password { user: user.clone(), password };
+        let credential = Credential::Password { user: user.clone(), password, from: Address::of(peer) };
         let Some((principal, salt)) = self.ask(credential).await? else {
             let text = format!("password authentication failed for user \"{}\"", user.escape_debug());
-            return Err(refused(SqlError::new("28P01", text)));
+            return Err(refused(peer, SqlError::new("28P01", text)));
         };
         let login = Arc::new(Login::new(user, salt, self.idle));
-        self.view(&login, principal).map_err(refused)?;
+        self.view(&login, principal).map_err(|e| refused(peer, e))?;
         let token = URL_SAFE_NO_PAD.encode(random_array::<32>(self.host.random.as_ref()));
         tracing::info!(principal = login.user, "flight sql login");
         self.logins().insert(hash(&token), login, self.host.clock.now());
@@ -178,7 +183,7 @@ impl Logins {
     }
 
     /// The caller of a call, by its token. Errors: 28000, 42501, 57P03.
-    pub(super) async fn caller(&self, headers: &MetadataMap) -> Result<Caller, SqlError> {
+    pub(super) async fn caller(&self, headers: &MetadataMap, peer: SocketAddr) -> Result<Caller, SqlError> {
         let token = match shown(headers)? {
             Some(Shown::Bearer(token)) => token,
             Some(Shown::Basic { .. }) => {
@@ -205,7 +210,7 @@ impl Logins {
         };
         let Some((principal, salt)) = self.ask(credential).await? else {
             self.logins().remove(&key);
-            return Err(refused(SqlError::new("28000", "the login is not valid, or not any more")));
+            return Err(refused(peer, SqlError::new("28000", "the login is not valid, or not any more")));
         };
         let login = found.unwrap_or_else(|| {
             let login = Arc::new(Login::new(principal.name.clone(), salt, self.idle));
@@ -249,9 +254,9 @@ impl Logins {
     }
 }
 
-fn refused(e: SqlError) -> SqlError {
+fn refused(peer: SocketAddr, e: SqlError) -> SqlError {
     metrics::counter!("benteng_sql_logins_refused_total", "sqlstate" => e.code).increment(1);
-    tracing::info!(sqlstate = e.code, stranger = true, "flight sql login refused");
+    tracing::info!(%peer, sqlstate = e.code, stranger = true, "flight sql login refused");
     e
 }
 

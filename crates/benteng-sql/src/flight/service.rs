@@ -1,5 +1,6 @@
 //! The protocol's calls: who asks, what is asked, an answer. Everything that a call does is elsewhere.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arrow::datatypes::{Schema, SchemaRef};
@@ -184,10 +185,16 @@ impl Door {
     }
 }
 
+/// Where a call comes from, as its connection has noted.
+fn peer<T>(request: &Request<T>) -> Result<SocketAddr, Status> {
+    let noted = request.extensions().get().copied();
+    noted.ok_or_else(|| status(&SqlError::new("XX000", "the call has not come through the door")))
+}
+
 impl Calls {
     async fn caller<T>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
-        let (headers, _, message) = request.into_parts();
-        let caller = self.0.logins.caller(&headers).await.map_err(|e| status(&e))?;
+        let (peer, (headers, _, message)) = (peer(&request)?, request.into_parts());
+        let caller = self.0.logins.caller(&headers, peer).await.map_err(|e| status(&e))?;
         Ok((caller, message))
     }
 }
@@ -206,8 +213,8 @@ impl FlightService for Calls {
         &self,
         request: Request<Streaming<HandshakeRequest>>,
     ) -> Result<Response<Self::HandshakeStream>, Status> {
-        let (headers, _, _) = request.into_parts();
-        let token = self.0.logins.begin(&headers).await.map_err(|e| status(&e))?;
+        let (peer, (headers, _, _)) = (peer(&request)?, request.into_parts());
+        let token = self.0.logins.begin(&headers, peer).await.map_err(|e| status(&e))?;
         let token = AsciiMetadataValue::try_from(format!("Bearer {token}"));
         let token = token.map_err(|_| status(&SqlError::new("XX000", "the token is no header")))?;
         let mut response = Response::new(stream::empty().boxed());
