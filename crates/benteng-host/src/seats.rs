@@ -45,7 +45,22 @@ struct State {
 struct Party {
     seats: usize,
     /// Who is idle, by turn.
-    idle: BTreeMap<u64, Arc<Notify>>,
+    idle: BTreeMap<u64, Arc<Leave>>,
+}
+
+/// Asks a connection to leave.
+#[derive(Default)]
+struct Leave {
+    asked: Notify,
+    /// For what runs it: it cannot leave while it waits for a slice.
+    hurried: Notify,
+}
+
+impl Leave {
+    fn ask(&self) {
+        self.asked.notify_one();
+        self.hurried.notify_one();
+    }
 }
 
 /// One connection's seat; given up when dropped. Idle until [`Seat::busy`] is called, and a stranger's until
@@ -54,7 +69,7 @@ pub struct Seat {
     seats: Arc<Seats>,
     peer: SocketAddr,
     address: Address,
-    leave: Arc<Notify>,
+    leave: Arc<Leave>,
     hang_up: OnceLock<AbortHandle>,
     ticket: Ticket,
     /// Changed under the lock of `use_`.
@@ -125,7 +140,7 @@ impl Seats {
                 if state.taken < self.max {
                     state.taken += 1;
                     state.party(address).seats += 1;
-                    let leave = Arc::new(Notify::new());
+                    let leave = Arc::new(Leave::default());
                     let idle_since = state.fall_idle(address, &leave);
                     drop(state);
                     return self.seat(peer, leave, idle_since);
@@ -133,7 +148,7 @@ impl Seats {
                 if asked.is_none_or(|turn| !state.leaving.contains(&turn))
                     && let Some((turn, leave)) = state.next_to_leave()
                 {
-                    leave.notify_one();
+                    leave.ask();
                     state.leaving.insert(turn);
                     asked = Some(turn);
                 }
@@ -142,7 +157,7 @@ impl Seats {
         }
     }
 
-    fn seat(self: &Arc<Seats>, peer: SocketAddr, leave: Arc<Notify>, idle_since: u64) -> Arc<Seat> {
+    fn seat(self: &Arc<Seats>, peer: SocketAddr, leave: Arc<Leave>, idle_since: u64) -> Arc<Seat> {
         let address = Address::of(peer);
         let seat = Arc::new(Seat {
             seats: self.clone(),
@@ -165,7 +180,7 @@ impl State {
     }
 
     /// Returns the turn.
-    fn fall_idle(&mut self, address: Address, leave: &Arc<Notify>) -> u64 {
+    fn fall_idle(&mut self, address: Address, leave: &Arc<Leave>) -> u64 {
         self.turn += 1;
         let turn = self.turn;
         self.party(address).idle.insert(turn, leave.clone());
@@ -173,7 +188,7 @@ impl State {
     }
 
     /// Who is to give his seat up, and his turn. He counts as idle no more.
-    fn next_to_leave(&mut self) -> Option<(u64, Arc<Notify>)> {
+    fn next_to_leave(&mut self) -> Option<(u64, Arc<Leave>)> {
         let unused = |party: &Party| {
             let (since, _) = party.idle.first_key_value()?;
             Some(party.idle.len() as u128 * u128::from(self.turn + 1 - since))
@@ -222,7 +237,12 @@ impl Seat {
     /// Completes when another connection needs the seat. One on which a request has begun meanwhile goes on
     /// with it and ends then.
     pub async fn asked_to_leave(&self) {
-        self.leave.notified().await;
+        self.leave.asked.notified().await;
+    }
+
+    /// Completes once for each time that another connection waits for the seat.
+    pub(crate) async fn is_awaited(&self) {
+        self.leave.hurried.notified().await;
     }
 
     /// The connection's `socket`. What a stranger sends on it counts as held.
@@ -301,7 +321,7 @@ impl Seat {
         self.seats.turned_out.increment(1);
         match self.hang_up.get() {
             Some(hang_up) if own.requests == 0 => hang_up.abort(),
-            _ => self.leave.notify_one(),
+            _ => self.leave.asked.notify_one(),
         }
     }
 }

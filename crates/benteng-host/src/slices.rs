@@ -157,11 +157,13 @@ impl Slices {
             let (mut habit, mut waited, mut _pause) = (Habit::default(), Duration::ZERO, None);
             loop {
                 let proven = seat.as_deref().is_some_and(Seat::is_proven);
-                // An agency's many users come through one address.
-                let (lines, from) =
-                    if proven { (&door.proven, Address::ANY) } else { (&door.strangers, address) };
-                let line = habit.line();
-                let mut slice = lines.take(line, from, &mut waited).await;
+                let (lines, line) = (if proven { &door.proven } else { &door.strangers }, habit.line());
+                let mut slice = match &seat {
+                    // An agency's many users come through one address.
+                    _ if proven => lines.take(line, Address::ANY, &mut waited).await,
+                    Some(seat) => lines.take_or_hurry(line, seat, &mut waited).await,
+                    None => lines.take(line, address, &mut waited).await,
+                };
                 let began = lines.pool.clock.now();
                 let polled =
                     poll_fn(|cx| Poll::Ready(WAITED.sync_scope(waited, || connection.poll_unpin(cx)))).await;
@@ -213,6 +215,16 @@ impl Pool {
 }
 
 impl Lines {
+    /// As [`Lines::take`], behind the others of his address; but not if somebody waits for his `seat`, who would wait as long.
+    async fn take_or_hurry(&self, line: usize, seat: &Seat, waited: &mut Duration) -> Slice {
+        tokio::select! {
+            biased;
+            slice = self.take(line, Address::of(seat.peer()), waited) => return slice,
+            () = seat.is_awaited() => {}
+        }
+        self.take(line, Address::ANY, waited).await
+    }
+
     /// The next slice for `line`; adds to `waited` how long that took.
     async fn take(&self, line: usize, from: Address, waited: &mut Duration) -> Slice {
         let pool = &self.pool;

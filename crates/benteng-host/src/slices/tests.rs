@@ -177,6 +177,20 @@ async fn i7_strangers_take_turns_by_address_and_users_by_connection() {
 }
 
 #[tokio::test]
+async fn i7_a_stranger_whose_seat_is_awaited_does_not_wait_for_his_mob_to_leave_it() {
+    let door = Door { seats: Seats::new(&crate::real::host(), "test", 1), ..Door::new() };
+    let seat = door.seats.take(peer(1)).await;
+    let mob = Door::of(door.worked.clone(), door.host.clone());
+    let crowd = Door { slices: door.slices.clone(), ..mob }.eager(500, HEAVY);
+    door.work(HEAVY).await;
+    let leaving = door.slices.run(seat.clone(), Box::pin(async move { seat.asked_to_leave().await }));
+    let _task = door.host.tasks.spawn("connection", Box::pin(leaving));
+    door.work(3 * HEAVY).await;
+    door.seats.take(peer(2)).await;
+    assert!(runs(&crowd).iter().sum::<u32>() < 20);
+}
+
+#[tokio::test]
 async fn i7_strangers_at_all_doors_share_the_slices_of_one_and_each_door_has_as_much() {
     let first = Door::new();
     let doors: Vec<Door> = (0..6).map(|_| first.beside()).collect();
