@@ -142,4 +142,4 @@ EVERYWHERE = ((requests, 300, "s3", "http"), (handshakes, 150, *SEATED))
 BESIDE_TRANSFERS = ((hellos, 900, *SEATED), (requests, 900, "s3", "http"))
 # After the connections: from how many machines.
 ELSEWHERE = ((handshakes, 3000, 1, "sql"), (handshakes, 8000, 1, "s3"), (handshakes, 900, 30, *SEATED), (guesses, 900, 1, "http"),
-             (guesses, 900, 10, "http", "flight"), (hellos, 1500, 1, *SEATED), (requests, 900, 1, "s3", "http"))
+             (guesses, 900, 10, "http", "flight"), (hellos, 1500, 1, *SEATED), (requests, 900, 1, "s3", "http"), (requests, 3000, 1, "s3"))
