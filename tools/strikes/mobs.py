@@ -2,7 +2,7 @@
 writing, reading and asking by SQL, and moves large objects.
 
 The leader stays, no node passes its bound of memory, and none of the agency's requests fails: through the other nodes, and through the leader's own door.
-Most mobs come from the agency's own address, as through a proxy. Beside one from another machine its new clients are served at once, too.
+Most mobs come from the agency's own address, as through a proxy. Beside one from elsewhere its new clients are to be served at once, too.
 """
 
 import concurrent.futures, contextlib, resource, statistics, subprocess, time
@@ -15,8 +15,7 @@ from .strangers import deaf, guesses, handshakes, heads, hellos, lines, requests
 
 # Of PUTs, and of GETs.
 SECONDS = 6
-# Seconds that a new client may take beside a mob from one other machine, the start of its process included. Beside many he has
-# one share as each of them, and his time is only told.
+# Seconds that a new client may take beside a mob from elsewhere, the start of its process included.
 NEWCOMER_MAX = 1
 
 
@@ -70,7 +69,7 @@ def beside(cluster, mob, count, doors, struck, machines=0):
     for way, asking in asked.items():
         took, refusals = asking.result()
         breaches += [f"{what}, by {way}: {refusal}" for refusal in refusals]
-        if machines == 1 and max(took) > NEWCOMER_MAX:
+        if machines and max(took) > NEWCOMER_MAX:
             breaches.append(f"{what}, by {way}: a new client took {max(took):.1f} s")
         told.append(f"{len(took)} new by {way}, median {statistics.median(took) * 1000:.0f} ms, at most {max(took) * 1000:.0f} ms")
     for way, ended in ends.items():
