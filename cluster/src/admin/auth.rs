@@ -2,7 +2,7 @@
 //! key, or a user's password.
 
 use async_trait::async_trait;
-use benteng_host::Address;
+use benteng_host::Origin;
 use benteng_http::{AdminAuth, ApiError, Credential, Proof};
 use benteng_identity::{Identity, Principal};
 use benteng_keys::RootKey;
@@ -85,7 +85,7 @@ impl AdminAuth for Auth {
     async fn principal(
         &self,
         credential: Credential,
-        from: Address,
+        from: &Origin,
     ) -> Result<Option<(Principal, Proof)>, ApiError> {
         match credential {
             Credential::Bearer(token) => {

@@ -27,6 +27,8 @@ pub mod planted; // bugs that the simulator plants to test its checkers; none in
 mod probe; // marks of rare branches and facts to be judged, seen by the simulator
 mod random; // entropy
 pub mod real; // the machine itself
+mod reputation; // what a node remembers of an address
+mod rota; // a queue in which addresses take turns
 mod seats; // bounded connections of a door
 mod slices; // the connections of a door leave time for the node's other tasks
 pub mod small_file; // written whole, replaced in one step
@@ -47,6 +49,7 @@ pub use net::{Listener, Net, Stream};
 pub use patient::Patient;
 pub use probe::{probe, witness, witnessed};
 pub use random::{Neighbours, Random, random_array, random_u64};
+pub use reputation::{Origin, Standing};
 pub use seats::{AnswerBody, Busy, Seat, Seats};
 pub use slices::{Slices, timeout_out_of_line};
 pub use strangers::Strangers;

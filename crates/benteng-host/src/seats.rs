@@ -1,7 +1,7 @@
 //! A bounded number of connections to a door (I7). When all seats are taken, somebody who is idle gives his up: connections
-//! that nobody uses lock nobody out. Who has been idle the longest goes, weighed by how many of his address are idle: so a mob
-//! pushes out its own (decision 0065). A seat also knows whether its client has
-//! proven who he is; if not, he is one of the node's [`Strangers`].
+//! that nobody uses lock nobody out. Who has been idle the longest goes, weighed by how many of his address are idle, and by its
+//! standing: so a mob pushes out its own (decisions 0065 and 0066). A seat also knows whether its client has proven who he is; if
+//! not, he is one of the node's [`Strangers`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -15,8 +15,9 @@ use futures::future::{AbortHandle, abortable};
 use http_body::{Body, Frame, SizeHint};
 use tokio::sync::Notify;
 
+use crate::reputation::Rated;
 use crate::strangers::{CALL_BYTES, CONNECTION_BYTES, Ticket, Watched};
-use crate::{Address, Host, Strangers, Stream};
+use crate::{Address, Clock, Host, Origin, Standing, Strangers, Stream};
 
 /// The seats of one door.
 pub struct Seats {
@@ -24,6 +25,7 @@ pub struct Seats {
     state: Mutex<State>,
     /// A seat was given up, one that was in use fell idle, or who was asked to leave began a request.
     changed: Notify,
+    clock: Arc<dyn Clock>,
     strangers: Strangers,
     /// As `strangers` count it.
     door: usize,
@@ -41,9 +43,10 @@ struct State {
 }
 
 /// The connections of one address; there is one at least.
-#[derive(Default)]
 struct Party {
     seats: usize,
+    /// When one of them last fell idle.
+    standing: Standing,
     /// Who is idle, by turn.
     idle: BTreeMap<u64, Arc<Leave>>,
 }
@@ -67,8 +70,7 @@ impl Leave {
 /// [`Seat::prove`].
 pub struct Seat {
     seats: Arc<Seats>,
-    peer: SocketAddr,
-    address: Address,
+    origin: Origin,
     leave: Arc<Leave>,
     hang_up: OnceLock<AbortHandle>,
     ticket: Ticket,
@@ -81,6 +83,8 @@ pub struct Seat {
 struct Use {
     /// Requests under way.
     requests: usize,
+    /// Whether any of its clients has proven who he is.
+    was_proven: bool,
     /// Requests that have ended.
     ended: u64,
     /// The turn in which it fell idle; `None` while it is not.
@@ -108,6 +112,7 @@ impl Seats {
             max: max.max(1),
             state: Mutex::default(),
             changed: Notify::new(),
+            clock: host.clock.clone(),
             strangers: host.strangers.clone(),
             door: host.strangers.memory().open(max),
             turned_out: metrics::counter!("benteng_door_strangers_turned_out_total", "door" => door),
@@ -129,7 +134,7 @@ impl Seats {
     ///
     /// Cancellation: nothing is taken; who was asked to leave leaves.
     pub async fn take(self: &Arc<Seats>, peer: SocketAddr) -> Arc<Seat> {
-        let address = Address::of(peer);
+        let origin = self.strangers.reputations().origin(peer, self.clock.now());
         // Whom this call has asked, for as long as he is about to leave: one seat is enough.
         let mut asked: Option<u64> = None;
         loop {
@@ -139,11 +144,11 @@ impl Seats {
                 let mut state = self.state();
                 if state.taken < self.max {
                     state.taken += 1;
-                    state.party(address).seats += 1;
+                    state.party(origin.address()).seats += 1;
                     let leave = Arc::new(Leave::default());
-                    let idle_since = state.fall_idle(address, &leave);
+                    let idle_since = state.fall_idle(origin.rated(), &leave);
                     drop(state);
-                    return self.seat(peer, leave, idle_since);
+                    return self.seat(origin, leave, idle_since);
                 }
                 if asked.is_none_or(|turn| !state.leaving.contains(&turn))
                     && let Some((turn, leave)) = state.next_to_leave()
@@ -157,12 +162,11 @@ impl Seats {
         }
     }
 
-    fn seat(self: &Arc<Seats>, peer: SocketAddr, leave: Arc<Leave>, idle_since: u64) -> Arc<Seat> {
-        let address = Address::of(peer);
+    fn seat(self: &Arc<Seats>, origin: Origin, leave: Arc<Leave>, idle_since: u64) -> Arc<Seat> {
+        let address = origin.address();
         let seat = Arc::new(Seat {
             seats: self.clone(),
-            peer,
-            address,
+            origin,
             leave,
             hang_up: OnceLock::new(),
             ticket: self.strangers.memory().ticket(self.door, address),
@@ -176,14 +180,19 @@ impl Seats {
 
 impl State {
     fn party(&mut self, address: Address) -> &mut Party {
-        self.addresses.entry(address).or_default()
+        self.addresses.entry(address).or_insert_with(|| Party {
+            seats: 0,
+            standing: Standing::Unknown,
+            idle: BTreeMap::new(),
+        })
     }
 
     /// Returns the turn.
-    fn fall_idle(&mut self, address: Address, leave: &Arc<Leave>) -> u64 {
+    fn fall_idle(&mut self, from: Rated, leave: &Arc<Leave>) -> u64 {
         self.turn += 1;
-        let turn = self.turn;
-        self.party(address).idle.insert(turn, leave.clone());
+        let (turn, party) = (self.turn, self.party(from.address));
+        party.standing = from.standing;
+        party.idle.insert(turn, leave.clone());
         turn
     }
 
@@ -191,7 +200,7 @@ impl State {
     fn next_to_leave(&mut self) -> Option<(u64, Arc<Leave>)> {
         let unused = |party: &Party| {
             let (since, _) = party.idle.first_key_value()?;
-            Some(party.idle.len() as u128 * u128::from(self.turn + 1 - since))
+            Some(party.standing.weight() * party.idle.len() as u128 * u128::from(self.turn + 1 - since))
         };
         self.addresses.values_mut().max_by_key(|party| unused(party))?.idle.pop_first()
     }
@@ -204,7 +213,12 @@ impl Seat {
 
     /// Where its client is, or the proxy before him.
     pub fn peer(&self) -> SocketAddr {
-        self.peer
+        self.origin.peer()
+    }
+
+    /// The same, with what the node remembers of that address.
+    pub fn origin(&self) -> &Origin {
+        &self.origin
     }
 
     /// Marks that a request is under way.
@@ -213,7 +227,7 @@ impl Seat {
         own.requests += 1;
         if let Some(turn) = own.idle_since.take() {
             let mut state = self.seats.state();
-            state.party(self.address).idle.remove(&turn);
+            state.party(self.origin.address()).idle.remove(&turn);
             if state.leaving.remove(&turn) {
                 drop(state);
                 // The request may take hours, and the door accepts nobody while it waits for this seat.
@@ -261,7 +275,9 @@ impl Seat {
     /// Its client has proven who he is.
     pub fn prove(&self) {
         if !self.is_proven() {
-            let _own = self.use_();
+            let mut own = self.use_();
+            own.was_proven = true;
+            self.origin.proven();
             self.proven.store(true, Ordering::Relaxed);
             self.seats.strangers.memory().forget(self.ticket);
         }
@@ -307,7 +323,12 @@ impl Seat {
 
     /// Counts it among the strangers.
     fn count(self: &Arc<Seat>, own: MutexGuard<'_, Use>) {
-        self.seats.strangers.memory().enter(self.ticket, own.weight(), Arc::downgrade(self));
+        self.seats.strangers.memory().enter(
+            self.ticket,
+            self.origin.standing(),
+            own.weight(),
+            Arc::downgrade(self),
+        );
         drop(own);
         self.seats.strangers.make_room();
     }
@@ -366,7 +387,8 @@ impl Drop for Busy {
         own.requests = own.requests.saturating_sub(1);
         own.ended += 1;
         if own.requests == 0 {
-            own.idle_since = Some(self.seat.seats.state().fall_idle(self.seat.address, &self.seat.leave));
+            own.idle_since =
+                Some(self.seat.seats.state().fall_idle(self.seat.origin.rated(), &self.seat.leave));
             self.seat.seats.changed.notify_one();
             if !self.seat.is_proven() {
                 self.seat.count(own);
@@ -378,17 +400,21 @@ impl Drop for Busy {
 impl Drop for Seat {
     fn drop(&mut self) {
         self.seats.strangers.memory().forget(self.ticket);
-        let idle_since = self.use_().idle_since.take();
+        let Use { idle_since, was_proven, .. } = *self.use_();
+        if !was_proven {
+            self.origin.failed();
+        }
+        let address = self.origin.address();
         let mut state = self.seats.state();
         state.taken = state.taken.saturating_sub(1);
         if let Some(turn) = idle_since {
-            state.party(self.address).idle.remove(&turn);
+            state.party(address).idle.remove(&turn);
             state.leaving.remove(&turn);
         }
-        let party = state.party(self.address);
+        let party = state.party(address);
         party.seats = party.seats.saturating_sub(1);
         if party.seats == 0 {
-            state.addresses.remove(&self.address);
+            state.addresses.remove(&address);
         }
         drop(state);
         self.seats.changed.notify_one();

@@ -6,7 +6,7 @@
 //! cost, and each line gets as much time as any other (start-time fair queueing: Goyal, Vin and Cheng, SIGCOMM 1996).
 //!
 //! A door's own slices are for clients who have proven who they are. Strangers stand in no line with those, and have one
-//! door's worth of slices at all doors together (decision 0064). Within their lines addresses take turns (decision 0065).
+//! door's worth of slices at all doors together (decision 0064). Within their lines they take turns as in a [`Rota`].
 
 use std::future::poll_fn;
 use std::net::SocketAddr;
@@ -18,8 +18,9 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::channel::oneshot;
 
-use crate::address::Rota;
-use crate::{Address, Clock, Elapsed, Host, Seat, Tasks, timeout};
+use crate::reputation::Rated;
+use crate::rota::Rota;
+use crate::{Address, Clock, Elapsed, Host, Origin, Seat, Standing, Tasks, timeout};
 
 /// What connections may run before the others have a round. A round without work takes microseconds.
 const SLICE: Duration = Duration::from_millis(1);
@@ -35,7 +36,7 @@ const FIRST_RUNS_MAX: u32 = RUNS_MAX + 6;
 const NEW: usize = WEIGHTS.len() + 1;
 /// Of a door, in one pool.
 const LINES: usize = NEW + 1;
-/// While so many stand in that line, further ones get no seat.
+/// While so many of one standing are in that line, further ones of it get no seat.
 const NEW_MAX: usize = 32;
 /// A wait that operators are told of.
 const LONG_WAIT: Duration = Duration::from_millis(100);
@@ -78,9 +79,15 @@ struct State {
 
 #[derive(Default)]
 struct Line {
-    waiting: Rota<oneshot::Sender<Slice>>,
+    waiting: Rota<Waiter>,
     /// Virtual time at which its last run ended.
     served: Duration,
+}
+
+enum Waiter {
+    Connection(oneshot::Sender<Slice>),
+    /// Only wants to know when it would be his turn.
+    Mark(oneshot::Sender<()>),
 }
 
 impl Slices {
@@ -96,17 +103,17 @@ impl Slices {
         }))
     }
 
-    /// For whoever accepts, between two connections: waits for the new ones while they are many. Else a flood of handshakes
-    /// would take all seats, and each client would lose his before his own was done.
+    /// For whoever accepts without seats, between two connections: waits for the new ones while they are many. Else a flood
+    /// of handshakes would fill the door, and each client would give up before his own was done.
     pub async fn keep_up(&self) {
-        while self.is_behind() {
-            self.rotation().await;
+        while self.is_behind(Standing::Unknown) {
+            _ = self.rotation(Standing::Unknown).await;
         }
     }
 
-    /// Whether many new connections wait.
-    pub(crate) fn is_behind(&self) -> bool {
-        self.newcomers(|line| line.len() >= NEW_MAX)
+    /// Whether many new connections of this `standing` wait.
+    pub(crate) fn is_behind(&self, standing: Standing) -> bool {
+        self.newcomers(|line| line.len_of(standing) >= NEW_MAX)
     }
 
     /// Whether a new connection of `address` waits.
@@ -114,14 +121,19 @@ impl Slices {
         self.newcomers(|line| line.has(address))
     }
 
-    /// Waits until each address whose new connections wait has had a run.
-    pub(crate) async fn rotation(&self) {
-        self.0.strangers.take(NEW, Address::ANY, &mut Duration::default()).await;
+    /// Completes, one way or the other, when each address of this `standing` whose new connections wait has had a run.
+    pub(crate) fn rotation(&self, standing: Standing) -> oneshot::Receiver<()> {
+        let (mark, passed) = oneshot::channel();
+        // Behind nobody it would stay for ever: only the end of a run moves a line.
+        self.newcomers(|line| {
+            (line.len() > 0).then(|| line.push(Rated::nobody(standing), Waiter::Mark(mark)))
+        });
+        passed
     }
 
-    fn newcomers(&self, look: impl FnOnce(&Rota<oneshot::Sender<Slice>>) -> bool) -> bool {
+    fn newcomers<T>(&self, look: impl FnOnce(&mut Rota<Waiter>) -> T) -> T {
         let lines = &self.0.strangers;
-        look(&lines.pool.state().lines[lines.first + NEW].waiting)
+        look(&mut lines.pool.state().lines[lines.first + NEW].waiting)
     }
 
     /// The same `connection`, in slices; its `seat` tells whose it is and where its requests end. It must be polled
@@ -132,20 +144,20 @@ impl Slices {
     where
         F: Future + Unpin,
     {
-        self.sliced(Address::of(seat.peer()), Some(seat), connection)
+        self.sliced(seat.origin().clone(), Some(seat), connection)
     }
 
-    /// As [`Slices::run`], for a `peer` who has no seat, and stays a stranger.
+    /// As [`Slices::run`], for a `peer` who has no seat, and stays an unknown stranger.
     pub fn run_unseated<F>(&self, peer: SocketAddr, connection: F) -> impl Future<Output = F::Output> + use<F>
     where
         F: Future + Unpin,
     {
-        self.sliced(Address::of(peer), None, connection)
+        self.sliced(Origin::unrecorded(peer), None, connection)
     }
 
     fn sliced<F>(
         &self,
-        address: Address,
+        origin: Origin,
         seat: Option<Arc<Seat>>,
         mut connection: F,
     ) -> impl Future<Output = F::Output> + use<F>
@@ -160,9 +172,9 @@ impl Slices {
                 let (lines, line) = (if proven { &door.proven } else { &door.strangers }, habit.line());
                 let mut slice = match &seat {
                     // An agency's many users come through one address.
-                    _ if proven => lines.take(line, Address::ANY, &mut waited).await,
+                    _ if proven => lines.take(line, Rated::nobody(Standing::Known), &mut waited).await,
                     Some(seat) => lines.take_or_hurry(line, seat, &mut waited).await,
-                    None => lines.take(line, address, &mut waited).await,
+                    None => lines.take(line, origin.rated(), &mut waited).await,
                 };
                 let began = lines.pool.clock.now();
                 let polled =
@@ -219,14 +231,14 @@ impl Lines {
     async fn take_or_hurry(&self, line: usize, seat: &Seat, waited: &mut Duration) -> Slice {
         tokio::select! {
             biased;
-            slice = self.take(line, Address::of(seat.peer()), waited) => return slice,
+            slice = self.take(line, seat.origin().rated(), waited) => return slice,
             () = seat.is_awaited() => {}
         }
-        self.take(line, Address::ANY, waited).await
+        self.take(line, Rated::nobody(Standing::Known), waited).await
     }
 
     /// The next slice for `line`; adds to `waited` how long that took.
-    async fn take(&self, line: usize, from: Address, waited: &mut Duration) -> Slice {
+    async fn take(&self, line: usize, from: Rated, waited: &mut Duration) -> Slice {
         let pool = &self.pool;
         loop {
             let handed = {
@@ -235,7 +247,7 @@ impl Lines {
                     return Slice { of: Some(pool.clone()), used, last: None };
                 }
                 let (hand, handed) = oneshot::channel();
-                state.lines[self.first + line].waiting.push(from, hand);
+                state.lines[self.first + line].waiting.push(from, Waiter::Connection(hand));
                 handed
             };
             let since = pool.clock.now();
@@ -265,7 +277,7 @@ impl State {
     }
 
     /// The next of the line that has had least.
-    fn next(&mut self) -> Option<oneshot::Sender<Slice>> {
+    fn next(&mut self) -> Option<Waiter> {
         let lines = self.lines.iter_mut().filter(|line| line.waiting.len() > 0);
         lines.min_by_key(|line| line.served)?.waiting.pop()
     }
@@ -304,10 +316,15 @@ impl Drop for Slice {
             }
             let Some(next) = state.next() else { return state.free.push(self.used) };
             drop(state);
-            match next.send(Slice { of: Some(pool.clone()), used: self.used, last: None }) {
-                Ok(()) => return,
-                // It has left. In a loop, not by that slice's drop: a thousand may have.
-                Err(mut unwanted) => unwanted.of = None,
+            match next {
+                Waiter::Mark(mark) => _ = mark.send(()),
+                Waiter::Connection(hand) => {
+                    match hand.send(Slice { of: Some(pool.clone()), used: self.used, last: None }) {
+                        Ok(()) => return,
+                        // It has left. In a loop, not by that slice's drop: a thousand may have.
+                        Err(mut unwanted) => unwanted.of = None,
+                    }
+                }
             }
         }
     }

@@ -2,7 +2,8 @@
 //!
 //! Seats bound the connections of one door. But a node has many doors, and a stranger can make each of his connections keep
 //! all that he sends before a request is whole. Beyond a bound somebody has to go: at the door whose strangers hold most,
-//! whoever has held most for longest, weighed by what all of his address hold there. So a mob pushes out its own, and a newcomer last.
+//! whoever has held most for longest, weighed by what all of his address hold there, and by its standing. So a mob pushes out its own,
+//! and a newcomer last.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,8 +14,9 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Semaphore;
 
+use crate::reputation::Reputations;
 use crate::slices::Pool;
-use crate::{Address, Seat, Stream};
+use crate::{Address, Seat, Standing, Stream};
 
 /// What a connection is taken to hold before it has sent anything: its task, and the state of TLS.
 pub(crate) const CONNECTION_BYTES: usize = 32 << 10;
@@ -33,11 +35,17 @@ struct Shared {
     time: OnceLock<Arc<Pool>>,
     memory: Mutex<Ledger<Weak<Seat>>>,
     descriptors: Arc<Semaphore>,
+    reputations: Mutex<Reputations>,
 }
 
 impl Default for Shared {
     fn default() -> Shared {
-        Shared { time: OnceLock::new(), memory: Mutex::default(), descriptors: Arc::new(Semaphore::new(0)) }
+        Shared {
+            time: OnceLock::new(),
+            memory: Mutex::default(),
+            descriptors: Arc::new(Semaphore::new(0)),
+            reputations: Mutex::default(),
+        }
     }
 }
 
@@ -50,6 +58,11 @@ impl Strangers {
 
     pub(crate) fn descriptors(&self) -> Arc<Semaphore> {
         self.0.descriptors.clone()
+    }
+
+    /// No other lock is taken while it is held.
+    pub(crate) fn reputations(&self) -> MutexGuard<'_, Reputations> {
+        self.0.reputations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Their slices; the first door makes them.
@@ -89,6 +102,8 @@ struct Door<T> {
 /// The strangers of one address at a door; there is one at least.
 struct Party<T> {
     bytes: usize,
+    /// When the last of them was counted.
+    standing: Standing,
     strangers: BTreeMap<u64, Stranger<T>>,
 }
 
@@ -128,9 +143,10 @@ impl<T> Ledger<T> {
 
     /// Counts a connection with so many `bytes`. One that counts already stays as old: else a mob that is answered all the
     /// time would always be younger than a newcomer.
-    pub(crate) fn enter(&mut self, ticket: Ticket, bytes: usize, who: T) {
+    pub(crate) fn enter(&mut self, ticket: Ticket, standing: Standing, bytes: usize, who: T) {
         let party = self.doors[ticket.door].addresses.entry(ticket.address);
-        let party = party.or_insert_with(|| Party { bytes: 0, strangers: BTreeMap::new() });
+        let party = party.or_insert_with(|| Party { bytes: 0, standing, strangers: BTreeMap::new() });
+        party.standing = standing;
         party.strangers.entry(ticket.number).or_insert_with(|| {
             self.turn += 1;
             Stranger { bytes: 0, since: self.turn, who }
@@ -173,7 +189,10 @@ impl<T> Ledger<T> {
         let all = fullest.addresses.iter().flat_map(|(&address, party)| {
             party.strangers.iter().map(move |(&number, stranger)| {
                 let held = stranger.bytes as u128 * u128::from(turn + 1 - stranger.since);
-                (held.saturating_mul(party.bytes as u128), Ticket { door, address, number })
+                (
+                    held.saturating_mul(party.bytes as u128 * party.standing.weight()),
+                    Ticket { door, address, number },
+                )
             })
         });
         let (_, ticket) = all.max_by_key(|(held, _)| *held)?;

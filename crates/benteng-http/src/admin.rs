@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use benteng_command::CommandCenter;
-use benteng_host::Address;
+use benteng_host::Origin;
 use benteng_identity::{Identity, Principal, ResetKey};
 use benteng_ingest::{Feeds, Files};
 use benteng_objects::Objects;
@@ -96,7 +96,7 @@ pub trait AdminAuth: Send + Sync {
     async fn principal(
         &self,
         credential: Credential,
-        from: Address,
+        from: &Origin,
     ) -> Result<Option<(Principal, Proof)>, ApiError>;
     /// Whom a credential that was proven stands for now, as a quorum confirms; `None`: nobody. Derives nothing.
     async fn holder(&self, proof: &Proof) -> Result<Option<Principal>, ApiError>;

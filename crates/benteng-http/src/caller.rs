@@ -6,7 +6,6 @@ use axum::body::Body;
 use axum::extract::FromRequestParts;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use benteng_host::Address;
 use benteng_identity::{Action, Principal, Resource, authorize};
 use bytes::Bytes;
 use http::request::Parts;
@@ -40,7 +39,7 @@ impl Gate {
 
     /// Whom a credential proves, and by what. Errors: 401.
     pub(crate) async fn prove(&self, shown: Credential) -> Result<(Principal, Proof), ApiError> {
-        let proven = self.auth.principal(shown, Address::of(self.visit.seat.peer())).await?;
+        let proven = self.auth.principal(shown, self.visit.seat.origin()).await?;
         proven.ok_or_else(|| self.refuse("the token, or the user name and password, are wrong"))
     }
 

@@ -1,11 +1,12 @@
 //! Few passwords are worked on at one time: each costs 10 ms of a core, and guessing must not take all cores.
-//! Nor must it keep others from logging in: no address has more in the queue than are worked on at once (decision 0065).
+//! Nor must it keep others from logging in: no address, and no standing, has more in the queue than are worked on at once
+//! (decisions 0065 and 0066).
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use benteng_host::{Address, TaskFailed, Tasks, compute};
+use benteng_host::{Address, Origin, Standing, TaskFailed, Tasks, compute};
 use tokio::sync::Semaphore;
 
 /// Of one door. Further ones wait; what strangers may hold bounds how many (decision 0064).
@@ -17,13 +18,15 @@ const NEW_PASSWORDS_MAX: usize = 2;
 #[derive(Clone)]
 pub(crate) struct Derivations {
     turns: Arc<Semaphore>,
+    /// Places in the queue, by standing.
+    standings: Arc<[Semaphore; Standing::ALL.len()]>,
     addresses: Arc<Mutex<BTreeMap<Address, Party>>>,
 }
 
 /// The logins of one address that are under way; there is one at least.
 struct Party {
     logins: usize,
-    /// In the queue.
+    /// Among those of its standing.
     places: Arc<Semaphore>,
 }
 
@@ -51,22 +54,25 @@ impl Derivations {
     }
 
     fn of(turns: usize) -> Derivations {
-        Derivations { turns: Arc::new(Semaphore::new(turns)), addresses: Arc::default() }
+        let standings = Arc::new(Standing::ALL.map(|_| Semaphore::new(turns)));
+        Derivations { turns: Arc::new(Semaphore::new(turns)), standings, addresses: Arc::default() }
     }
 
     fn addresses(&self) -> MutexGuard<'_, BTreeMap<Address, Party>> {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// As [`Derivations::run`], behind all others that came `from` the same address, and a few of each other one.
+    /// As [`Derivations::run`], behind all others that came `from` the same address, a few of each other one of its standing,
+    /// and a few of each other standing.
     pub(crate) async fn run_for<T: Send + 'static>(
         &self,
-        from: Address,
+        from: &Origin,
         tasks: &dyn Tasks,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, TaskFailed> {
-        let (_member, places) = self.join(from);
+        let (_member, places) = self.join(from.address());
         let _place = places.acquire().await.expect("it is never closed");
+        let _class = self.standings[from.standing() as usize].acquire().await.expect("it is never closed");
         self.run(tasks, work).await
     }
 
@@ -121,15 +127,21 @@ mod tests {
         }
     }
 
-    #[test]
-    fn i7_a_password_waits_behind_no_mob_of_another_address() {
+    fn origin(machine: u8) -> Origin {
+        Origin::unrecorded(([10, 0, 0, machine], 1).into())
+    }
+
+    /// Whose passwords have been worked on after two rounds, if those `from` there come in this order.
+    fn first_served(from: &[Origin]) -> Vec<Address> {
         let (derivations, held, done) =
             (Derivations::for_logins(), Held::default(), Arc::new(Mutex::new(Vec::new())));
-        let login = |machine: u8| {
-            let (from, done) = (Address::of(([10, 0, 0, machine], 1).into()), Arc::clone(&done));
-            Box::pin(derivations.run_for(from, &held, move || done.lock().expect("no panic").push(machine)))
-        };
-        let mut logins: Vec<_> = [1; 100].into_iter().chain([2]).map(login).collect();
+        let mut logins = Vec::new();
+        for from in from {
+            let (address, done) = (from.address(), Arc::clone(&done));
+            logins.push(Box::pin(
+                derivations.run_for(from, &held, move || done.lock().expect("no panic").push(address)),
+            ));
+        }
         for _round in 0..2 {
             for login in &mut logins {
                 assert!(login.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
@@ -139,9 +151,24 @@ mod tests {
             logins.drain(..begun.len());
             begun.into_iter().for_each(|work| work());
         }
-        assert_eq!(*done.lock().expect("no panic"), [1, 1, 1, 1, 1, 1, 1, 2]);
         drop(logins);
         assert!(derivations.addresses().is_empty());
+        done.lock().expect("no panic").clone()
+    }
+
+    #[test]
+    fn i7_a_password_waits_behind_no_mob_of_another_address() {
+        let all: Vec<_> = [1; 100].into_iter().chain([2]).map(origin).collect();
+        let served = first_served(&all);
+        assert!(served.len() == 2 * LOGINS_MAX && served.contains(&origin(2).address()), "{served:?}");
+    }
+
+    #[test]
+    fn i7_a_password_waits_behind_no_mob_of_many_addresses_that_have_failed() {
+        let all: Vec<_> = (1..=101).map(origin).collect();
+        assert!(!first_served(&all).contains(&origin(101).address()), "nothing tells them apart yet");
+        all[..100].iter().cycle().take(100 * 20).for_each(Origin::failed);
+        assert!(first_served(&all).contains(&origin(101).address()));
     }
 
     #[test]

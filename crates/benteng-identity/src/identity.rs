@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use benteng_consensus::Group;
-use benteng_host::{Address, Host, random_array, sleep, timeout};
+use benteng_host::{Host, Origin, random_array, sleep, timeout};
 use benteng_meta::ids::SiteTime;
 use benteng_meta::{AccessKeyRow, Command, Mark, Role, Scram, UserRow, key, query};
 use bytes::Bytes;
@@ -127,7 +127,7 @@ impl Identity {
         &self,
         user: &str,
         password: &str,
-        from: Address,
+        from: &Origin,
     ) -> Result<Option<(Principal, Bytes)>> {
         let found = self.scram(user).await?;
         let (who, verifier) = match found {
@@ -143,6 +143,9 @@ impl Identity {
         let salt = verifier.salt.clone();
         let check = move || scram::verify(&password, &verifier);
         let right = self.logins.run_for(from, self.host.tasks.as_ref(), check).await?;
+        if !right {
+            from.failed();
+        }
         let who = match who.filter(|_| right) {
             // The wait for a turn may have outlasted what was known.
             Some(who) if who.confirmed => self.still(user, &salt).await?,

@@ -46,15 +46,30 @@ impl Listener for Backlog {
 
     fn accept(&mut self) -> BoxFuture<'_, Result<Accepted>> {
         let next = || self.0.lock().expect("no panic").pop_front();
-        Box::pin(std::future::poll_fn(move |_| next().map_or(std::task::Poll::Pending, Into::into)))
+        Box::pin(poll_fn(move |_| next().map_or(Poll::Pending, Into::into)))
     }
 }
 
 /// A door of one seat, on a node whose lobbies have so many `descriptors`.
 fn door(descriptors: usize) -> (Entrance, Backlog) {
-    let (host, backlog) = (crate::real::host(), Backlog::default());
+    let host = crate::real::host();
     host.strangers.spare_descriptors(descriptors);
-    (Entrance::new(&host, "test", Box::new(backlog.clone()), 1), backlog)
+    door_of(&host, 1)
+}
+
+fn door_of(host: &Host, seats: usize) -> (Entrance, Backlog) {
+    let backlog = Backlog::default();
+    (Entrance::new(host, "test", Box::new(backlog.clone()), seats), backlog)
+}
+
+/// Gives a machine that has none yet this `standing`.
+fn rate(host: &Host, machine: u16, standing: Standing) {
+    let origin = host.strangers.reputations().origin(peer(machine), host.clock.now());
+    match standing {
+        Standing::Known => origin.proven(),
+        Standing::Unknown => {}
+        Standing::Suspect => (0..1000).for_each(|_| origin.failed()),
+    }
 }
 
 /// Asks for so many rounds, and gives up after each, as a door does whose connections end meanwhile.
@@ -83,8 +98,12 @@ fn is_closed(far: &mut DuplexStream) -> bool {
 
 #[tokio::test]
 async fn i7_a_newcomer_passes_a_mob_as_far_as_descriptors_go_and_nobody_is_lost() {
-    for (descriptors, place) in [(1000, 2), (0, 999), (600, 999)] {
-        let (mut entrance, backlog) = door(descriptors);
+    for (descriptors, place) in [(1000, 1), (0, 999), (600, 999)] {
+        let host = crate::real::host();
+        host.strangers.spare_descriptors(descriptors);
+        // Users come from there as well: it is never suspect.
+        rate(&host, MOB, Standing::Known);
+        let (mut entrance, backlog) = door_of(&host, 1);
         let _clients = (backlog.connect(MOB, 1000), backlog.connect(USER, 1));
         let first = within(1, &mut entrance).await.expect("the seat is free");
         assert!(within(100, &mut entrance).await.is_none());
@@ -92,7 +111,7 @@ async fn i7_a_newcomer_passes_a_mob_as_far_as_descriptors_go_and_nobody_is_lost(
         drop(first);
         let order = order(&mut entrance).await;
         assert_eq!((order.len(), order.iter().position(|from| *from == peer(USER))), (1000, Some(place)));
-        assert_eq!(entrance.descriptors.available_permits(), descriptors);
+        assert_eq!(entrance.descriptors.available_permits(), descriptors.saturating_sub(LOBBY_MIN));
     }
 }
 
@@ -111,31 +130,54 @@ async fn i7_a_full_lobby_sheds_the_last_of_the_mob() {
 }
 
 #[tokio::test]
+async fn i7_where_another_door_has_taken_all_descriptors_suspects_make_room_and_nobody_else() {
+    for standing in Standing::ALL {
+        let host = crate::real::host();
+        host.strangers.spare_descriptors(500);
+        rate(&host, MOB, standing);
+        let ((mut other, before_other), (mut entrance, backlog)) = (door_of(&host, 1), door_of(&host, 1));
+        let _elsewhere = before_other.connect(3, 1000);
+        let _seated = (within(1, &mut other).await, within(100, &mut other).await);
+        let (mut mob, mut user) = (backlog.connect(MOB, 1000), backlog.connect(USER, 5));
+        let _first = within(1, &mut entrance).await.expect("the seat is free");
+        assert!(within(100, &mut entrance).await.is_none());
+        let closed = mob.iter_mut().map(is_closed).filter(|closed| *closed).count();
+        // One has the seat, and one is next.
+        let beyond = 1005 - 2 - LOBBY_MIN;
+        assert_eq!(
+            (closed, backlog.len()),
+            if standing == Standing::Suspect { (beyond, 0) } else { (0, beyond) }
+        );
+        assert!(entrance.lobby.len() == LOBBY_MIN && !user.iter_mut().any(is_closed));
+    }
+}
+
+#[tokio::test]
 async fn i7_a_lobby_fills_and_empties_in_steps() {
     let ((mut entrance, backlog), steps) = (door(1000), STEPS_MAX as usize);
     let _mob = backlog.connect(MOB, 1000);
     let first = within(1, &mut entrance).await.expect("the seat is free");
     assert!(within(10, &mut entrance).await.is_none());
-    assert_eq!(entrance.lobby.len(), 10 * steps);
+    assert_eq!(backlog.len(), 1000 - 10 * steps);
     drop(first);
     let in_one_round = std::iter::from_fn(|| entrance.next().now_or_never().map(drop)).count();
     assert!((1..=steps / STEPS_OUT as usize).contains(&in_one_round), "{in_one_round}");
 }
 
 /// A door at which so many connections of these machines wait for their first run, and how many have had it. Each takes a slice.
-fn behind(machines: impl Iterator<Item = u16>) -> (Entrance, Backlog, Arc<AtomicUsize>) {
-    let (host, backlog, shaken) = (crate::real::host(), Backlog::default(), Arc::new(AtomicUsize::new(0)));
+fn behind(host: &Host, machines: impl Iterator<Item = u16>) -> (Entrance, Backlog, Arc<AtomicUsize>) {
     host.strangers.spare_descriptors(LOBBY_MAX);
-    let entrance = Entrance::new(&host, "test", Box::new(backlog.clone()), LOBBY_MAX);
+    let ((entrance, backlog), shaken) = (door_of(host, LOBBY_MAX), Arc::new(AtomicUsize::new(0)));
     for machine in machines {
         let (clock, shaken) = (host.clock.clone(), shaken.clone());
-        let handshake = std::future::poll_fn(move |_| {
+        let handshake = poll_fn(move |_| {
             let until = clock.now() + Duration::from_millis(1);
             while clock.now() < until {}
             shaken.fetch_add(1, SeqCst);
-            std::task::Poll::<()>::Pending
+            Poll::<()>::Pending
         });
-        let mut connection = Box::pin(entrance.slices().run_unseated(peer(machine), handshake));
+        let seat = entrance.seats.take(peer(machine)).now_or_never().expect("it is free");
+        let mut connection = Box::pin(entrance.slices().run(seat, handshake));
         assert!((&mut connection).now_or_never().is_none());
         #[expect(clippy::disallowed_methods, reason = "it ends with the test")]
         tokio::spawn(connection);
@@ -145,7 +187,7 @@ fn behind(machines: impl Iterator<Item = u16>) -> (Entrance, Backlog, Arc<Atomic
 
 #[tokio::test]
 async fn i7_while_the_door_is_behind_a_mob_gets_no_seat_and_keeps_nobody_from_his() {
-    let (mut entrance, backlog, shaken) = behind([MOB; 300].into_iter());
+    let (mut entrance, backlog, shaken) = behind(&crate::real::host(), [MOB; 300].into_iter());
     let _clients = (backlog.connect(MOB, 10), backlog.connect(USER, 3));
     for _ in 0..3 {
         assert_eq!(entrance.next().await.seat.peer(), peer(USER));
@@ -157,12 +199,30 @@ async fn i7_while_the_door_is_behind_a_mob_gets_no_seat_and_keeps_nobody_from_hi
 
 #[tokio::test]
 async fn i7_a_mob_of_many_addresses_gets_one_seat_in_a_rotation() {
-    let (mut entrance, backlog, shaken) = behind((0..400).map(|n| n % 40));
+    let (mut entrance, backlog, shaken) = behind(&crate::real::host(), (0..400).map(|n| n % 40));
     let _clients: Vec<_> = (100..200).map(|machine| backlog.connect(machine, 1)).collect();
     for _ in 0..5 {
         entrance.next().await;
     }
     assert!(shaken.load(SeqCst) >= 5 * 39);
+}
+
+#[tokio::test]
+async fn i7_who_has_another_standing_than_a_mob_of_many_addresses_waits_for_none_of_it() {
+    for (mob, user) in [(Standing::Unknown, Standing::Known), (Standing::Suspect, Standing::Unknown)] {
+        let host = crate::real::host();
+        (100..400).for_each(|machine| rate(&host, machine, mob));
+        rate(&host, USER, user);
+        let (mut entrance, backlog, shaken) = behind(&host, 100..200);
+        let _mob: Vec<_> = (200..400).map(|machine| backlog.connect(machine, 1)).collect();
+        assert!(within(10, &mut entrance).await.is_none());
+        let _user = backlog.connect(USER, 3);
+        for _ in 0..3 {
+            assert_eq!(entrance.next().await.seat.peer(), peer(USER));
+        }
+        assert!(shaken.load(SeqCst) < 20);
+        assert_ne!(entrance.next().await.seat.peer(), peer(USER), "and the mob has its turns");
+    }
 }
 
 #[tokio::test(start_paused = true)]

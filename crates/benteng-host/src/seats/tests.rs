@@ -90,12 +90,13 @@ async fn i7_a_mob_pushes_out_its_own_and_at_last_who_is_silent_for_ever() {
     for machine in [2].into_iter().chain([1; 49]) {
         seated.push(seats.take(peer(machine)).await);
     }
+    // The mob is suspect soon: he stays four times as long as by their numbers alone.
     let mut came = 0;
     while in_place_of(&seats, &mut seated, peer(1)).await == peer(1) {
         came += 1;
-        assert!(came < 50 * 50);
+        assert!(came < 4 * 50 * 50);
     }
-    assert!(came > 40 * 50, "the door was filled anew {} times", came / 50);
+    assert!(came > 4 * 40 * 50, "the door was filled anew {} times", came / 50);
 }
 
 #[tokio::test]
@@ -111,4 +112,37 @@ async fn i7_many_connections_in_use_do_not_give_way_to_fewer_silent_ones() {
         agency.iter().for_each(|seat| drop(seat.busy()));
         assert_eq!(in_place_of(&seats, &mut seated, peer(1)).await, peer(1));
     }
+}
+
+#[tokio::test]
+async fn a_connection_that_ends_without_a_proof_counts_against_its_address() {
+    let seats = seats(100);
+    let mut burst = Vec::new();
+    for _ in 0..99 {
+        burst.push(seats.take(peer(1)).await);
+    }
+    let origin = burst[0].origin().clone();
+    assert_eq!(origin.standing(), Standing::Unknown, "those that have not ended count for nothing");
+    burst.truncate(50);
+    assert_eq!(origin.standing(), Standing::Suspect);
+    for seat in &burst {
+        seat.prove();
+        seat.answered_a_stranger();
+    }
+    drop(burst);
+    assert_eq!(origin.standing(), Standing::Known, "one proof in a connection is enough");
+}
+
+#[tokio::test]
+async fn i7_a_mob_of_many_addresses_pushes_out_who_comes_from_a_known_one_later() {
+    let (seats, mut seated) = (seats(50), Vec::new());
+    seats.take(peer(0)).await.prove();
+    for machine in 0..50 {
+        seated.push(seats.take(peer(machine)).await);
+    }
+    let mut came = 0;
+    while in_place_of(&seats, &mut seated, peer(50 + came)).await != peer(0) {
+        came += 1;
+    }
+    assert!((2 * 50..4 * 50).contains(&came), "{came}");
 }

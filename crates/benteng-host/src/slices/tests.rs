@@ -177,6 +177,22 @@ async fn i7_strangers_take_turns_by_address_and_users_by_connection() {
 }
 
 #[tokio::test]
+async fn i7_a_stranger_of_another_standing_has_as_many_runs_as_a_mob_of_many_addresses() {
+    let door = Door::new();
+    let mob: Vec<_> = (100..200).flat_map(|machine| door.eager_from(peer(machine), 2, LIGHT)).collect();
+    let few = door.eager_from(peer(2), 50, LIGHT);
+    let share = async || {
+        door.work(LIGHT * 20_000).await;
+        runs(&few);
+        door.work(LIGHT * 10_100).await;
+        runs(&few).iter().sum::<u32>()
+    };
+    assert!(share().await.abs_diff(100) < 10, "one of 101 addresses");
+    mob.iter().cycle().take(2000).for_each(|connection| connection.seat.origin().failed());
+    assert!(share().await.abs_diff(5050) < 100, "one of two standings");
+}
+
+#[tokio::test]
 async fn i7_a_stranger_whose_seat_is_awaited_does_not_wait_for_his_mob_to_leave_it() {
     let door = Door { seats: Seats::new(&crate::real::host(), "test", 1), ..Door::new() };
     let seat = door.seats.take(peer(1)).await;
@@ -266,7 +282,8 @@ async fn a_client_is_not_judged_by_the_time_that_it_stands_in_line() {
         (&mut connection).now_or_never()
     };
     assert_eq!((after(Duration::ZERO), after(6 * HEAVY)), (None, None));
-    let held = door.slices.0.strangers.take(0, Address::ANY, &mut Duration::default()).await;
+    let held =
+        door.slices.0.strangers.take(0, Rated::nobody(Standing::Known), &mut Duration::default()).await;
     assert_eq!(after(Duration::ZERO), None);
     drop(held);
     assert_eq!((after(1000 * HEAVY), after(3 * HEAVY), after(HEAVY)), (None, None, Some(Err(Elapsed))));
@@ -275,7 +292,8 @@ async fn a_client_is_not_judged_by_the_time_that_it_stands_in_line() {
 #[tokio::test]
 async fn who_leaves_or_panics_keeps_nobody_waiting() {
     let door = Door::new();
-    let held = door.slices.0.strangers.take(0, Address::ANY, &mut Duration::default()).await;
+    let held =
+        door.slices.0.strangers.take(0, Rated::nobody(Standing::Known), &mut Duration::default()).await;
     let queued = || {
         let mut waiting = Box::pin(door.slices.run_unseated(peer(1), std::future::ready(())));
         assert!((&mut waiting).now_or_never().is_none());

@@ -76,6 +76,23 @@ async fn i7_a_mob_that_comes_again_and_again_pushes_out_nobody_of_another_addres
 }
 
 #[tokio::test]
+async fn i7_a_mob_of_many_addresses_pushes_out_who_comes_from_a_known_one_later() {
+    let outlasts = async |known: bool| {
+        let (_host, [door]) = doors();
+        if known {
+            Client::of(0, &door, 0).seat.prove();
+        }
+        let (mut user, mut mob) = (Client::of(0, &door, MIB), Vec::new());
+        while user.is_there() {
+            mob.push(Client::of(mob.len() as u16 + 1, &door, MIB));
+            tokio::task::yield_now().await;
+        }
+        mob.len()
+    };
+    assert_eq!(outlasts(true).await.div_ceil(outlasts(false).await), 4);
+}
+
+#[tokio::test]
 async fn i7_silent_strangers_may_fill_one_door_but_not_all() {
     let (host, [door, second, third]) = doors();
     let crowd = |door| (0..SEATS_MIN).map(|_| Client::at(door, 0)).collect::<Vec<_>>();
@@ -151,7 +168,7 @@ proptest! {
         for (step, who, bytes) in steps {
             match step {
                 0 => {
-                    ledger.enter(tickets[who], bytes, who);
+                    ledger.enter(tickets[who], Standing::Unknown, bytes, who);
                     model.insert(who, bytes);
                 }
                 1 => {

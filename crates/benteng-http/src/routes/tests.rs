@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use axum::body::Body;
 use axum::routing::get;
-use benteng_host::{Address, Seats};
+use benteng_host::{Origin, Seats};
 use benteng_identity::Principal;
 use benteng_meta::Role;
 use http::Request;
@@ -60,7 +60,7 @@ impl AdminAuth for FakeAuth {
     async fn principal(
         &self,
         credential: Credential,
-        _: Address,
+        _: &Origin,
     ) -> Result<Option<(Principal, Proof)>, ApiError> {
         let Credential::Bearer(token) = credential else { return Ok(None) };
         let token = token.as_str();

@@ -141,7 +141,7 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Answering {
     type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
 
     fn call(&self, mut request: hyper::Request<Incoming>) -> Self::Future {
-        request.extensions_mut().insert(self.seat.peer());
+        request.extensions_mut().insert(self.seat.origin().clone());
         self.seat.holds_call(request.headers());
         let door = Arc::clone(&self.door);
         let headers =

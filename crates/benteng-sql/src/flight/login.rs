@@ -9,7 +9,7 @@ use std::time::Duration;
 use base64::alphabet;
 use base64::engine::general_purpose::{GeneralPurpose, GeneralPurposeConfig, URL_SAFE_NO_PAD};
 use base64::engine::{DecodePaddingMode, Engine as _};
-use benteng_host::{Address, Host, random_array};
+use benteng_host::{Host, Origin, random_array};
 use benteng_identity::{Identity, Principal, Role, Secret};
 use benteng_lake::{Lake, LakeSession};
 use bytes::Bytes;
@@ -46,7 +46,7 @@ pub enum Credential {
         /// Its SQL password.
         password: Secret,
         /// It waits behind the others of this address.
-        from: Address,
+        from: Origin,
     },
     /// An access key of a user, as for S3.
     Key {
@@ -82,7 +82,7 @@ impl Callers for Identity {
         Box::pin(async move {
             match credential {
                 Credential::Password { user, password, from } => {
-                    identity.login(&user, password.expose(), from).await
+                    identity.login(&user, password.expose(), &from).await
                 }
                 Credential::Key { id, secret } => {
                     let found = identity.access_key(&id).await?;
@@ -163,13 +163,14 @@ impl Logins {
     /// Checks user and password of a handshake; returns the token of the new login.
     ///
     /// Errors: 28000, 28P01; 42501 for a user who may not run SQL; 57P03 without a quorum.
-    pub(super) async fn begin(&self, headers: &MetadataMap, peer: SocketAddr) -> Result<String, SqlError> {
+    pub(super) async fn begin(&self, headers: &MetadataMap, from: Origin) -> Result<String, SqlError> {
         let Some(Shown::Basic { user, password }) = shown(headers)? else {
             return Err(
                 SqlError::new("28000", "a handshake needs user and password").hint("send them as `Basic`")
             );
         };
-        let credential = Credential::Password { user: user.clone(), password, from: Address::of(peer) };
+        let peer = from.peer();
+        let credential = Credential::Password { user: user.clone(), password, from };
         let Some((principal, salt)) = self.ask(credential).await? else {
             let text = format!("password authentication failed for user \"{}\"", user.escape_debug());
             return Err(refused(peer, SqlError::new("28P01", text)));

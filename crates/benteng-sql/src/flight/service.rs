@@ -1,6 +1,5 @@
 //! The protocol's calls: who asks, what is asked, an answer. Everything that a call does is elsewhere.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use arrow::datatypes::{Schema, SchemaRef};
@@ -15,7 +14,7 @@ use arrow_flight::{
     HandshakeRequest, HandshakeResponse, IpcMessage, PollInfo, PutResult, SchemaAsIpc, SchemaResult, Ticket,
 };
 use async_trait::async_trait;
-use benteng_host::random_array;
+use benteng_host::{Origin, random_array};
 use benteng_lake::{Entries, Viewer};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -186,14 +185,14 @@ impl Door {
 }
 
 /// Where a call comes from, as its connection has noted.
-fn peer<T>(request: &Request<T>) -> Result<SocketAddr, Status> {
-    let noted = request.extensions().get().copied();
+fn origin<T>(request: &Request<T>) -> Result<Origin, Status> {
+    let noted = request.extensions().get().cloned();
     noted.ok_or_else(|| status(&SqlError::new("XX000", "the call has not come through the door")))
 }
 
 impl Calls {
     async fn caller<T>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
-        let (peer, (headers, _, message)) = (peer(&request)?, request.into_parts());
+        let (peer, (headers, _, message)) = (origin(&request)?.peer(), request.into_parts());
         let caller = self.0.logins.caller(&headers, peer).await.map_err(|e| status(&e))?;
         Ok((caller, message))
     }
@@ -213,8 +212,8 @@ impl FlightService for Calls {
         &self,
         request: Request<Streaming<HandshakeRequest>>,
     ) -> Result<Response<Self::HandshakeStream>, Status> {
-        let (peer, (headers, _, _)) = (peer(&request)?, request.into_parts());
-        let token = self.0.logins.begin(&headers, peer).await.map_err(|e| status(&e))?;
+        let (from, (headers, _, _)) = (origin(&request)?, request.into_parts());
+        let token = self.0.logins.begin(&headers, from).await.map_err(|e| status(&e))?;
         let token = AsciiMetadataValue::try_from(format!("Bearer {token}"));
         let token = token.map_err(|_| status(&SqlError::new("XX000", "the token is no header")))?;
         let mut response = Response::new(stream::empty().boxed());
