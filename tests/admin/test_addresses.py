@@ -1,4 +1,4 @@
-"""A mob waits behind its own and pushes out its own; the log says where it comes from (decision 0065).
+"""A mob waits behind its own and pushes out its own; the log says where it comes from (decisions 0065 and 0066).
 
 Users come from 127.0.0.1, mobs from another address of this machine."""
 
@@ -9,11 +9,13 @@ import json
 import os
 import re
 import resource
+import socket
 
 import psycopg
 import pytest
 from processes import Site, page, until
 from pyarrow import flight
+from strikes.mobs import machine
 from strikes.strangers import LIVE, guessing, socket_from
 
 MOB = "127.0.0.2"
@@ -29,11 +31,11 @@ def site(binary, tmp_path):
 
 
 @contextlib.contextmanager
-def mob(node, door, count, words=b""):
-    """Connections that have sent these words, and wait."""
+def mob(node, door, count, words=b"", machines=None):
+    """Connections that have sent these words, and wait: of one machine, or of so many others."""
     with contextlib.ExitStack() as held:
-        for _ in range(count):
-            link = held.enter_context(socket_from(MOB))
+        for number in range(count):
+            link = held.enter_context(socket_from(machine(1, number % machines) if machines else MOB))
             link.connect(("127.0.0.1", node.ports[door]))
             with contextlib.suppress(ConnectionError):
                 link.sendall(words)
@@ -80,6 +82,50 @@ def test_i7_a_password_waits_behind_no_guesses_from_elsewhere(site, door, count,
         log_in(node, door, site.env["BENTENG_ADMIN_PASSWORD"])
         # In one queue with them, all 600 or more that wait would have come first.
         assert 0 <= total(node, refused) - before < 300
+
+
+def test_i7_a_password_from_where_users_come_waits_behind_no_guesses_of_many_machines(site):
+    node, refused = site.found(), "http_logins_refused_total"
+    log_in(node, "http", site.env["BENTENG_ADMIN_PASSWORD"])
+    with mob(node, "http", 600, guessing("http"), machines=600):
+        until("the guesses are worked on", lambda: total(node, refused) > 50)
+        before = total(node, refused)
+        log_in(node, "http", site.env["BENTENG_ADMIN_PASSWORD"])
+        # If only addresses took turns, one guess of each would have come first.
+        assert 0 <= total(node, refused) - before < 300
+
+
+def standing(node, source):
+    """Of an address, as its next connection to the S3 door is counted."""
+    def arrivals():
+        return dict(re.findall(r'^benteng_door_arrivals_total{door="s3",standing="(\w+)"} (\S+)$', page(node, "/metrics"), re.M))
+
+    before = arrivals()
+    with socket_from(source) as link:
+        link.connect(("127.0.0.1", node.ports["s3"]))
+        link.sendall(LIVE)
+        assert link.recv(8) == b"HTTP/1.1"
+        (counted,) = (name for name, count in arrivals().items() if count != before[name])
+    return counted
+
+
+def test_an_address_stands_at_all_doors_by_how_its_attempts_have_ended(site):
+    node = site.found()
+    assert standing(node, MOB) == "unknown"
+    # One connection, which stays.
+    with mob(node, "http", 1, guessing("http")):
+        until("all guesses are refused", lambda: total(node, "http_logins_refused_total") == 100)
+        assert standing(node, MOB) == "suspect"
+    for _ in range(100):
+        with socket_from(machine(1, 0)) as link:
+            link.connect(("127.0.0.1", node.ports["sql"]))
+            link.shutdown(socket.SHUT_WR)
+            while link.recv(1024):
+                pass
+    assert standing(node, machine(1, 0)) == "suspect"
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.ports["http"], source_address=(MOB, 0))) as link:
+        assert status(link, "/admin/v1/users", by_key(node)) == 200
+    assert standing(node, MOB) == "known"
 
 
 @pytest.mark.parametrize("words", [b"", b"GET / HTTP/1.1\r\nlong: " + b"a" * 60_000], ids=["seats", "memory"])

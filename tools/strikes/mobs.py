@@ -2,21 +2,26 @@
 writing, reading and asking by SQL, and moves large objects.
 
 The leader stays, no node passes its bound of memory, and none of the agency's requests fails: through the other nodes, and through the leader's own door.
-Most mobs come from the agency's own address, as through a proxy. Beside one from elsewhere its new clients are to be served at once, too.
+Most mobs come from the agency's own address, as through a proxy. Beside one from elsewhere its new clients are to be served at once, too;
+and so is a visitor from an address that the node has never seen, unless the mob has so many that it is as new as he.
 """
 
-import concurrent.futures, contextlib, resource, statistics, subprocess, time
+import concurrent.futures, contextlib, itertools, resource, statistics, subprocess, time
 
 from .bench import begin, end
 from .big import MEMORY_MAX
 from .cluster import DOORS, Cluster
 from .memory import LOADS, crowd, fill, finish, peaks, start
-from .strangers import deaf, guesses, handshakes, heads, hellos, lines, requests
+from .strangers import LIVE, deaf, guesses, handshakes, heads, hellos, lines, requests, socket_from, trusting
 
 # Of PUTs, and of GETs.
 SECONDS = 6
 # Seconds that a new client may take beside a mob from elsewhere, the start of its process included.
 NEWCOMER_MAX = 1
+# Of more machines each fails too seldom to be told from a visitor, in the seconds that a mob lasts here. His times are only said then.
+MACHINES_MAX = 30
+# Each mob and each visitor comes from a network of his own, 127.N.0.0/16 or one address of 127.255.0.0/16: the node remembers addresses.
+NETWORKS, VISITORS = itertools.count(1), itertools.count()
 
 
 def run(binary, folder, options, draw):
@@ -60,7 +65,7 @@ def beside(cluster, mob, count, doors, struck, machines=0):
         next(rounds)
         words = ("--size", "4KiB", "--concurrency", "2", "--seconds", str(SECONDS), "--verify", *cluster.ca(leader))
         ends = {way: pool.submit(end, begin(cluster, "put,get", "--prefix", f"{way}/", *words, nodes=nodes)) for way, nodes in ways.items()}
-        newcomers = {"SQL": lambda: cluster.sql(leader, "SELECT 1")} | (by_other_doors(cluster, leader) if machines else {})
+        newcomers = {"SQL": lambda: cluster.sql(leader, "SELECT 1")} | (by_other_doors(cluster, leader, "s3" if "s3" in doors else "http") if machines else {})
         asked = {way: pool.submit(ask, newcomer, ends.values()) for way, newcomer in newcomers.items()}
         while not all(asking.done() for asking in asked.values()):
             next(rounds)
@@ -69,7 +74,7 @@ def beside(cluster, mob, count, doors, struck, machines=0):
     for way, asking in asked.items():
         took, refusals = asking.result()
         breaches += [f"{what}, by {way}: {refusal}" for refusal in refusals]
-        if machines and max(took) > NEWCOMER_MAX:
+        if machines and max(took) > NEWCOMER_MAX and (way != "visit" or machines <= MACHINES_MAX):
             breaches.append(f"{what}, by {way}: a new client took {max(took):.1f} s")
         told.append(f"{len(took)} new by {way}, median {statistics.median(took) * 1000:.0f} ms, at most {max(took) * 1000:.0f} ms")
     for way, ended in ends.items():
@@ -96,20 +101,38 @@ def beside_transfers(cluster, mob, count, doors):
 
 
 def places(cluster, nodes, doors, count, machines=0):
-    sources = [f"127.1.{number // 250}.{number % 250 + 1}" for number in range(machines)] or [None]
+    network = next(NETWORKS)
+    sources = [machine(network, number) for number in range(machines)] or [None]
     return [(door, (host, ports[door]), sources[number % len(sources)])
             for number in range(count) for host, ports in map(cluster.ports.get, nodes) for door in doors]
 
 
-def by_other_doors(cluster, node):
-    """New clients of a node: one with a password at the HTTP door, and one who writes an object."""
+def machine(network, number):
+    return f"127.{network}.{number // 250}.{number % 250 + 1}"
+
+
+def by_other_doors(cluster, node, door):
+    """New clients of a node: one with a password at the HTTP door, one who writes an object, and a visitor of `door`."""
     login = {"BENTENG_ADMIN_USER": cluster.env["PGUSER"], "BENTENG_ADMIN_PASSWORD": cluster.env["PGPASSWORD"], "BENTENG_ADMIN_TOKEN": ""}
     words = ("--size", "1KiB", "--concurrency", "1", "--requests", "1", "--prefix", "new/", *cluster.ca(node))
 
     def put():
         if errors := end(begin(cluster, "put", *words, nodes=[node]))[1]:
             raise SystemExit(errors[0])
-    return {"password": lambda: cluster.cli(node, "user", "list", env=login), "S3": put}
+
+    def visit():
+        host, ports = cluster.ports[node]
+        try:
+            with socket_from(machine(255, next(VISITORS))) as link:
+                link.settimeout(60)
+                link.connect((host, ports[door]))
+                with trusting().wrap_socket(link) as secured:
+                    secured.sendall(LIVE)
+                    if secured.recv(8) != b"HTTP/1.1":
+                        raise SystemExit("no answer")
+        except OSError as failed:
+            raise SystemExit(repr(failed)) from failed
+    return {"password": lambda: cluster.cli(node, "user", "list", env=login), "S3": put, "visit": visit}
 
 
 def ask(newcomer, others):
@@ -141,4 +164,5 @@ EVERYWHERE = ((requests, 300, "s3", "http"), (handshakes, 150, *SEATED))
 BESIDE_TRANSFERS = ((hellos, 900, *SEATED), (requests, 900, "s3", "http"))
 # After the connections: from how many machines.
 ELSEWHERE = ((handshakes, 3000, 1, "sql"), (handshakes, 8000, 1, "s3"), (handshakes, 900, 30, *SEATED), (guesses, 900, 1, "http"),
-             (guesses, 900, 10, "http", "flight"), (hellos, 1500, 1, *SEATED), (requests, 900, 1, "s3", "http"), (requests, 3000, 1, "s3"))
+             (guesses, 900, 10, "http", "flight"), (hellos, 1500, 1, *SEATED), (requests, 900, 1, "s3", "http"), (requests, 3000, 1, "s3"),
+             (handshakes, 2000, 2000, "s3", "http", "sql"), (guesses, 900, 900, "http"), (hellos, 1500, 1500, "s3", "http", "sql"))
