@@ -39,7 +39,7 @@ pub struct Entrance {
     /// By standing.
     rotations: [Rotation; Standing::ALL.len()],
     lobby: Rota<Accepted>,
-    /// One of the `descriptors` for each in the lobby. Who finds the door idle needs none.
+    /// One of the `descriptors` for each in the lobby, beyond those of seats that are free. Who finds the door idle needs none.
     held: Vec<OwnedSemaphorePermit>,
     /// Of all lobbies of the node.
     descriptors: Arc<Semaphore>,
@@ -127,7 +127,7 @@ impl Entrance {
             }
             let room = self.has_room();
             // Without descriptors the system's queue moves on at the cost of suspects: else a newcomer would stand behind them there.
-            let open = room || (self.lobby.len() >= LOBBY_MIN && self.lobby.len_of(Standing::Suspect) > 0);
+            let open = room || (self.lobby.len() >= LOBBY_MIN && self.lobby.heaviest() == Standing::Suspect);
             tokio::select! {
                 biased;
                 Some(arrival) = OptionFuture::from(self.seating.as_mut()) => {
@@ -165,7 +165,9 @@ impl Entrance {
     fn seat(&mut self, (socket, peer): Accepted) -> Fut<Arrival> {
         let rated = self.strangers.reputations().rate(peer);
         self.lobby.regrade(rated);
-        self.held.truncate(self.lobby.len().max(LOBBY_MIN));
+        // His own seat is as good as taken.
+        self.held
+            .truncate(self.lobby.len().saturating_sub(self.seats.free().saturating_sub(1)).max(LOBBY_MIN));
         if self.lobby.len() > 0 {
             self.steps += STEPS_OUT;
         }
@@ -178,19 +180,22 @@ impl Entrance {
 
     /// Whether there is a descriptor for one more.
     fn has_room(&self) -> bool {
-        self.lobby.len() < self.held.len() || (self.lobby.len() == 0 && self.seating.is_none())
+        self.lobby.len() < self.held.len() + self.seats.free()
+            || (self.lobby.len() == 0 && self.seating.is_none())
     }
 
-    /// Without `room` somebody has to go.
+    /// Without `room` a suspect has to go.
     fn enter(&mut self, accepted: Accepted, room: bool) {
         self.steps += 1;
         let rated = self.strangers.reputations().rate(accepted.1);
         self.arrivals[rated.standing as usize].increment(1);
         self.lobby.push(rated, accepted);
         if (!room || self.lobby.len() > LOBBY_MAX)
-            && let Some((_, peer)) = self.lobby.shed()
+            && let Some((_, peer)) =
+                self.lobby.shed(if room { self.lobby.heaviest() } else { Standing::Suspect })
         {
             self.shed.increment(1);
+            self.strangers.reputations().origin(peer, self.port.clock.now()).failed();
             tracing::info!(door = self.port.door, %peer, stranger = true, "too many wait for a seat");
         }
     }

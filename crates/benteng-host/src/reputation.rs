@@ -46,7 +46,7 @@ impl Standing {
         }
     }
 
-    /// How many times it counts, what an address of it holds without using it.
+    /// How many times it counts, what an address of it holds without using it: an idle seat, memory, a place in a lobby.
     pub(crate) fn weight(self) -> u128 {
         match self {
             Standing::Known => 1,
@@ -107,7 +107,7 @@ impl Origin {
         self.record.standing()
     }
 
-    /// Notes an attempt that has proven nobody: a connection that has ended so, or a wrong password.
+    /// Notes an attempt that has proven nobody: a connection that has ended so, with a seat or without, or a wrong password.
     pub fn failed(&self) {
         change(&self.record.failures, |failures| FAILURES_MAX.min(failures + 1));
     }

@@ -13,9 +13,13 @@ pub(crate) struct Rota<T> {
     classes: [Class; Standing::ALL.len()],
     /// Whose turn it is.
     next: usize,
+    /// Queues so far.
+    opened: u64,
 }
 
 struct Queue<T> {
+    /// Counts up.
+    number: u64,
     /// As it was last told.
     standing: Standing,
     items: VecDeque<T>,
@@ -31,7 +35,7 @@ struct Class {
 
 impl<T> Default for Rota<T> {
     fn default() -> Rota<T> {
-        Rota { queues: BTreeMap::new(), classes: Default::default(), next: 0 }
+        Rota { queues: BTreeMap::new(), classes: Default::default(), next: 0, opened: 0 }
     }
 }
 
@@ -52,7 +56,8 @@ impl<T> Rota<T> {
     pub(crate) fn push(&mut self, from: Rated, item: T) {
         let queue = self.queues.entry(from.address).or_insert_with(|| {
             self.classes[from.standing as usize].order.push_back(from.address);
-            Queue { standing: from.standing, items: VecDeque::new() }
+            self.opened += 1;
+            Queue { number: self.opened, standing: from.standing, items: VecDeque::new() }
         });
         queue.items.push_back(item);
         self.classes[queue.standing as usize].len += 1;
@@ -97,10 +102,18 @@ impl<T> Rota<T> {
         Some(item)
     }
 
-    /// The last one of the address that has most, among those of the worst standing.
-    pub(crate) fn shed(&mut self) -> Option<T> {
-        let ranked = self.queues.iter().map(|(from, queue)| (queue.standing, queue.items.len(), from));
-        let (standing, _, &from) = ranked.max_by_key(|(standing, len, _)| (*standing, *len))?;
+    /// The standing that has most, by its weight; the worse of two.
+    pub(crate) fn heaviest(&self) -> Standing {
+        let weight = |standing: Standing| standing.weight() * self.len_of(standing) as u128;
+        Standing::ALL
+            .into_iter()
+            .fold(Standing::Known, |most, next| std::cmp::max_by_key(most, next, |of| weight(*of)))
+    }
+
+    /// The last one of the address that has most in this `standing`; of two, the one that came later.
+    pub(crate) fn shed(&mut self, standing: Standing) -> Option<T> {
+        let class = self.queues.iter().filter(|(_, queue)| queue.standing == standing);
+        let (&from, _) = class.max_by_key(|(_, queue)| (queue.items.len(), queue.number))?;
         let (item, more) = self.take(from, VecDeque::pop_back)?;
         if !more {
             self.classes[standing as usize].order.retain(|address| *address != from);
@@ -142,20 +155,28 @@ mod tests {
         for item in [20, 21, 22, 23, 24, 10, 30, 11] {
             rota.push(rated(item / 10, Unknown), item);
         }
-        assert_eq!(rota.shed(), Some(24));
+        assert_eq!(rota.shed(rota.heaviest()), Some(24));
         assert_eq!(rota.pop_of(Unknown, |address| address == Address::of(peer(1))), Some(10));
         assert_eq!(drained(rota), [20, 30, 11, 21, 22, 23]);
     }
 
     #[test]
-    fn standings_take_turns_however_many_addresses_they_have_and_the_worst_loses_first() {
+    fn standings_take_turns_however_many_addresses_they_have() {
         let mut rota = Rota::default();
         [10, 20, 30, 40, 41].into_iter().for_each(|item| rota.push(rated(item / 10, Suspect), item));
         [50, 60].into_iter().for_each(|item| rota.push(rated(item / 10, Unknown), item));
         [70, 71].into_iter().for_each(|item| rota.push(rated(7, Unknown), item));
         rota.push(rated(7, Known), 72);
-        assert_eq!(rota.shed(), Some(41));
+        assert_eq!(rota.shed(rota.heaviest()), Some(41));
         assert_eq!(drained(rota), [70, 50, 10, 71, 60, 20, 72, 30, 40]);
+    }
+
+    #[test]
+    fn a_few_of_a_bad_standing_do_not_go_for_a_mob_of_a_better_one() {
+        let mut rota = Rota::default();
+        [30, 20].into_iter().for_each(|item| rota.push(rated(item / 10, Suspect), item));
+        (100..110).for_each(|item| rota.push(rated(10, Unknown), item));
+        assert_eq!([(); 4].map(|()| rota.shed(rota.heaviest())), [109, 108, 20, 107].map(Some));
     }
 
     proptest! {
@@ -172,7 +193,7 @@ mod tests {
                     }
                     2 => rota.regrade(rated(machine, standing)),
                     _ => {
-                        let (out, before) = (if step == 3 { rota.shed() } else { rota.pop() }, inside.len());
+                        let (out, before) = (if step == 3 { rota.shed(rota.heaviest()) } else { rota.pop() }, inside.len());
                         inside.retain(|item| Some(*item) != out);
                         prop_assert_eq!(inside.len(), before.saturating_sub(1));
                     }

@@ -128,6 +128,11 @@ impl Seats {
         self.state().taken
     }
 
+    /// Seats that are not.
+    pub(crate) fn free(&self) -> usize {
+        self.max - self.taken()
+    }
+
     /// Takes a seat for `peer`; if there is none, an idle connection is asked to leave and waited for. While
     /// requests are under way on all of them, it waits for one to end. If one begins on the connection that
     /// was asked, the next is asked too.

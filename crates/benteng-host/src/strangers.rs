@@ -51,7 +51,7 @@ impl Default for Shared {
 
 impl Strangers {
     /// Lets so many connections wait in the lobbies of all [`crate::Entrance`]s together: the node can do without their
-    /// descriptors. All others wait in the system's queues.
+    /// descriptors. Beyond them, and those of free seats, clients wait in the system's queues.
     pub fn spare_descriptors(&self, count: usize) {
         self.0.descriptors.add_permits(count.min(Semaphore::MAX_PERMITS));
     }

@@ -125,6 +125,7 @@ async fn i7_a_full_lobby_sheds_the_last_of_the_mob() {
     let closed: Vec<_> = mob.iter_mut().map(is_closed).collect();
     assert_eq!(closed, [vec![false; 2 + LOBBY_MAX - 5], vec![true; 15]].concat());
     assert!(!user.iter_mut().any(is_closed));
+    assert_eq!(entrance.strangers.reputations().rate(peer(MOB)).standing, Standing::Suspect);
     drop(entrance);
     assert!(user.iter_mut().all(is_closed));
 }
@@ -223,6 +224,17 @@ async fn i7_who_has_another_standing_than_a_mob_of_many_addresses_waits_for_none
         assert!(shaken.load(SeqCst) < 20);
         assert_ne!(entrance.next().await.seat.peer(), peer(USER), "and the mob has its turns");
     }
+}
+
+#[tokio::test]
+async fn i7_a_lobby_has_the_descriptors_of_seats_that_are_free_and_no_more() {
+    let host = crate::real::host();
+    let (mut entrance, backlog, _) = behind(&host, [MOB; 300].into_iter());
+    let _others = entrance.descriptors.forget_permits(LOBBY_MAX);
+    let _mob = backlog.connect(MOB, LOBBY_MAX);
+    assert!(within(100, &mut entrance).await.is_none());
+    assert!(entrance.lobby.len() > LOBBY_MAX - 300);
+    assert_eq!(entrance.lobby.len() + entrance.taken(), LOBBY_MAX + LOBBY_MIN);
 }
 
 #[tokio::test(start_paused = true)]
