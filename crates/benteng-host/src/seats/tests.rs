@@ -84,18 +84,32 @@ async fn in_place_of(seats: &Arc<Seats>, seated: &mut Vec<Arc<Seat>>, from: Sock
     left
 }
 
-#[tokio::test]
-async fn i7_a_mob_pushes_out_its_own_and_at_last_who_is_silent_for_ever() {
-    let (seats, mut seated) = (seats(50), Vec::new());
+/// How many of a mob at a door of 50 `seats` push out their own, before one pushes out a silent client; fewer than `most`.
+async fn outlasted(seats: Arc<Seats>, most: usize) -> usize {
+    let mut seated = Vec::new();
     for machine in [2].into_iter().chain([1; 49]) {
         seated.push(seats.take(peer(machine)).await);
     }
-    // The mob is suspect soon: he stays four times as long as by their numbers alone.
     let mut came = 0;
     while in_place_of(&seats, &mut seated, peer(1)).await == peer(1) {
         came += 1;
-        assert!(came < 4 * 50 * 50);
+        assert!(came < most);
     }
+    came
+}
+
+#[tokio::test]
+async fn i7_a_mob_pushes_out_its_own_and_at_last_who_is_silent_for_ever() {
+    let seats = seats(50);
+    // A user has come from its address: it stands no worse than he.
+    seats.take(peer(1)).await.prove();
+    let came = outlasted(seats, 50 * 50).await;
+    assert!(came > 40 * 50, "the door was filled anew {} times", came / 50);
+}
+
+#[tokio::test]
+async fn i7_a_mob_that_is_suspect_takes_four_times_as_long_for_that() {
+    let came = outlasted(seats(50), 4 * 50 * 50).await;
     assert!(came > 4 * 40 * 50, "the door was filled anew {} times", came / 50);
 }
 
