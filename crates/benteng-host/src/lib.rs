@@ -19,12 +19,15 @@ mod entrance; // from a door's socket to its seats
 mod error; // a failed request to the machine: what, on which object, errno
 mod fate; // the end of the process, as a seam
 #[cfg(debug_assertions)]
+pub mod fuzz; // what parsers must bear; none in a release build
+#[cfg(debug_assertions)]
 pub mod golden; // golden files of every crate; none in a release build
 mod kv; // ordered key-value store without a write-ahead log
 mod net; // byte streams between nodes
 mod patient; // a client that stops reading is let go
 pub mod planted; // bugs that the simulator plants to test its checkers; none in a release build
 mod probe; // marks of rare branches and facts to be judged, seen by the simulator
+mod proxies; // a proxy says whose connection it brings
 mod random; // entropy
 pub mod real; // the machine itself
 mod reputation; // what a node remembers of an address

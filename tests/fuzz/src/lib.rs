@@ -45,6 +45,7 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("meta_key", benteng_meta::fuzz::key),
     ("meta_row", benteng_meta::fuzz::row),
     ("objects_message", benteng_objects::fuzz::message),
+    ("proxy_header", benteng_host::fuzz::proxy_header),
     ("rpc_bodies", benteng_rpc::fuzz::bodies),
     ("rpc_frames", benteng_rpc::fuzz::frames),
     ("rpc_greeting", benteng_rpc::fuzz::greeting),

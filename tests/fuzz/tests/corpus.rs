@@ -95,6 +95,7 @@ targets! {
     meta_key,
     meta_row,
     objects_message,
+    proxy_header,
     rpc_bodies,
     rpc_frames,
     rpc_greeting,
