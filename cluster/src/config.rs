@@ -4,8 +4,11 @@
 mod load; // files and environment into a Config
 mod schema; // every key: its kind, default and documentation
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
+use anyhow::{Context, Result};
+use benteng_collector::IpNet;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use load::load;
@@ -61,6 +64,18 @@ pub(crate) struct ListenSection {
     pub(crate) syslog_tls: String,
     pub(crate) flow: String,
     pub(crate) trap: String,
+    pub(crate) proxies: Vec<String>,
+}
+
+impl ListenSection {
+    /// Errors: one is neither an address nor a network.
+    pub(crate) fn proxies(&self) -> Result<Vec<IpNet>> {
+        let network = |text: &String| {
+            let wrong = || format!("`listen.proxies` names {text:?}; write it like 10.0.0.5 or 10.0.0.4/30");
+            text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).with_context(wrong)
+        };
+        self.proxies.iter().map(network).collect()
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -105,6 +120,7 @@ pub(crate) struct LimitsSection {
     pub(crate) tag_values: u32,
     pub(crate) queries: Vec<String>,
     pub(crate) connections: u32,
+    pub(crate) wrong_passwords: u32,
 }
 
 impl LimitsSection {
@@ -200,7 +216,7 @@ impl Config {
 pub(crate) fn is_loopback(listen: &str) -> bool {
     let host = listen.rsplit_once(':').map_or(listen, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
 #[cfg(test)]

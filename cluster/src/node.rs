@@ -98,7 +98,10 @@ impl Node {
         form(&core, &formation, config, &root).await?;
         serving(&core).await?;
 
-        let identity = Identity::new(core.group().clone(), host.clone());
+        // Only now: other nodes come through no proxy.
+        let host = host.behind(&config.listen.proxies()?);
+        let judges = Host { net: host.net.clone(), ..judges };
+        let identity = Identity::new(core.group().clone(), host.clone(), config.limits.wrong_passwords);
         let mut upkeep = JoinSet::new();
         if matches!(privileged, Privileged::Dev) && seed::once(&identity, &root).await.is_err() {
             // The site is not there yet; whoever waits for this node waits for its quorum too.
@@ -131,7 +134,7 @@ impl Node {
         services.command = Some(command);
         services.feeds = Some(feeds);
         services.iceberg = iceberg(config, &lake, &identity, &root, judged);
-        let mut sql = benteng_sql::Options::new(listen.sql.clone());
+        let mut sql = benteng_sql::Options::new(listen.sql.clone(), *root.derive("sql decoy", b"").expose());
         sql.tls = certs.server_config(config, &listen.sql);
         let sql = PgDoor::start(host.clone(), identity.clone(), lake.clone(), sql).await?;
         let mut flight = flight::Options::new(listen.flight.clone());

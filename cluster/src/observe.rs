@@ -97,6 +97,10 @@ fn describe() {
         "benteng_door_shed_total",
         "A connection was closed, since thousands waited for a seat."
     );
+    metrics::describe_counter!(
+        "benteng_door_proxy_headers_refused_total",
+        "A proxy did not name its client."
+    );
     metrics::describe_counter!("benteng_door_accept_errors_total", "A connection could not be accepted.");
     metrics::describe_gauge!("benteng_memory_resident_bytes", "What the process has in memory.");
     metrics::describe_gauge!("benteng_memory_bound_bytes", "What it is to stay under: limits.memory_mib.");

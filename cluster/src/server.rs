@@ -122,7 +122,8 @@ async fn serve(config: &Config, mode: Mode, mut stop: Stop, reload: Reload<'_>) 
 /// After a power cut a machine is back before its switch, and has no address until then. A node that ended for that
 /// would soon not be started again.
 async fn wait_for_addresses(listen: &ListenSection) {
-    let ListenSection { s3, http, sql, flight, rpc, otlp, syslog, syslog_tls, flow, trap } = listen;
+    let ListenSection { s3, http, sql, flight, rpc, otlp, syslog, syslog_tls, flow, trap, proxies: _ } =
+        listen;
     for door in [rpc, s3, http, sql, flight, otlp, syslog, syslog_tls, flow, trap] {
         let mut seconds = 0_u64;
         while !door.is_empty() && lacks(door).await {

@@ -7,7 +7,6 @@ import base64, collections, contextlib, itertools, select, selectors, socket, ss
 SSL_REQUEST = b"\0\0\0\x08\x04\xd2\x16\x2f"
 IP_BIND_ADDRESS_NO_PORT = 24
 LIVE = b"GET /health/live HTTP/1.1\r\nhost: localhost\r\n\r\n"
-GUESS = b"Basic " + base64.b64encode(b"kepala:not-the-password")
 CALLS = {"flight": b"/arrow.flight.protocol.FlightService/Handshake", "otlp": b"/opentelemetry.proto.collector.logs.v1.LogsService/Export"}
 
 
@@ -124,20 +123,27 @@ def deaf(places):
 
 
 def guesses(places):
-    """Each connection tries passwords: one after the other, or with as many calls at once, and as many bytes, as HTTP/2 lets it."""
-    words = {door: guessing(door) for door in {door for door, *_ in places}}
+    """Each connection tries passwords: one after the other, or with as many calls at once, and as many bytes, as HTTP/2 lets it.
+    From the agency's own address it is always the same one: different ones keep its user out, and are meant to (decision 0067)."""
+    elsewhere = all(source for *_, source in places)
+    words = {door: guessing(door, different=elsewhere) for door in {door for door, *_ in places}}
     return hoarding(places, words.get)
 
 
-def guessing(door, data=15):
+def guessing(door, data=15, different=False):
     """What a connection of `guesses` sends; so many of its calls have `data`."""
+    def guess(number):
+        return b"Basic " + base64.b64encode(b"kepala:not-the-password-%d" % (number * different))
+
+    def head(number):
+        fields = {b":method": b"POST", b":scheme": b"https", b":authority": b"localhost", b":path": CALLS[door],
+                  b"content-type": b"application/grpc", b"te": b"trailers", b"authorization": guess(number)}
+        return b"".join(bytes([0, len(name)]) + name + bytes([len(value)]) + value for name, value in fields.items())
+
     if door not in CALLS:
-        return (b"GET /admin/v1/users HTTP/1.1\r\nhost: localhost\r\nauthorization: " + GUESS + b"\r\n\r\n") * 100
-    fields = {b":method": b"POST", b":scheme": b"https", b":authority": b"localhost", b":path": CALLS[door],
-              b"content-type": b"application/grpc", b"te": b"trailers", b"authorization": GUESS}
-    head = b"".join(bytes([0, len(name)]) + name + bytes([len(value)]) + value for name, value in fields.items())
+        return b"".join(b"GET /admin/v1/users HTTP/1.1\r\nhost: localhost\r\nauthorization: " + guess(number) + b"\r\n\r\n" for number in range(100))
     streams = range(1, 2 * (128 if door == "flight" else 32), 2)
-    return b"".join([b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", frame(4, 0, 0, b""), *(frame(1, 4, stream, head) for stream in streams),
+    return b"".join([b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", frame(4, 0, 0, b""), *(frame(1, 4, stream, head(stream)) for stream in streams),
                      *(frame(0, 0, stream, bytes(16_000)) for stream in streams[:data])])
 
 

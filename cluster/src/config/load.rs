@@ -112,7 +112,9 @@ fn check(config: &Config) -> Result<()> {
     for bounds in &config.limits.queries {
         bounds.parse::<RoleLimits>().map_err(|why| anyhow!("`limits.queries`: {why}"))?;
     }
-    let ListenSection { s3, http, sql, flight, rpc, otlp, syslog, syslog_tls, flow, trap } = &config.listen;
+    config.listen.proxies()?;
+    let ListenSection { s3, http, sql, flight, rpc, otlp, syslog, syslog_tls, flow, trap, proxies: _ } =
+        &config.listen;
     let advertised = [("s3", s3), ("http", http), ("sql", sql), ("rpc", rpc)];
     let further = [("flight", flight), ("otlp", otlp), ("syslog", syslog), ("syslog_tls", syslog_tls)];
     // TCP, then UDP: each has its own ports.

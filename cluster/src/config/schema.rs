@@ -102,6 +102,13 @@ pub(super) const KEYS: &[Key] = &[
     key("listen", "flow", Kind::Text, "\"\"", "NetFlow, IPFIX and sFlow, UDP (7408, say); empty: closed."),
     key("listen", "trap", Kind::Text, "\"\"", "SNMP traps, UDP (7409, say); empty: closed."),
     key(
+        "listen",
+        "proxies",
+        Kind::Texts,
+        "[]",
+        "Addresses or networks of load balancers that name their clients by the PROXY protocol, version 1 or 2. From these,\nevery connection to s3, http, sql, flight and otlp must begin with its header, and is believed.",
+    ),
+    key(
         "advertise",
         "host",
         Kind::Text,
@@ -203,6 +210,13 @@ pub(super) const KEYS: &[Key] = &[
         Kind::Number(8, 1 << 20),
         "1024",
         "Connections to one door at one time; a further one lets go of an idle one.",
+    ),
+    key(
+        "limits",
+        "wrong_passwords",
+        Kind::Number(0, 1000),
+        "10",
+        "Wrong passwords that one address may try for a user; then it has one try a minute. Addresses from which the user has\nnot logged in share three times as many. Behind a proxy anybody can so keep a user out; 0: guesses are not limited.",
     ),
     key(
         "objects",

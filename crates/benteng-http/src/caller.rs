@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::FromRequestParts;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use benteng_identity::{Action, Principal, Resource, authorize};
+use benteng_identity::{AFTER_GUESSES, Action, Principal, Resource, authorize};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, header};
@@ -39,8 +39,14 @@ impl Gate {
 
     /// Whom a credential proves, and by what. Errors: 401.
     pub(crate) async fn prove(&self, shown: Credential) -> Result<(Principal, Proof), ApiError> {
-        let proven = self.auth.principal(shown, self.visit.seat.origin()).await?;
-        proven.ok_or_else(|| self.refuse("the token, or the user name and password, are wrong"))
+        let is_password = matches!(shown, Credential::Basic { .. });
+        match self.auth.principal(shown, self.visit.seat.origin()).await? {
+            Some(proven) => Ok(proven),
+            None if is_password => {
+                Err(self.refuse(&format!("the user name or password is wrong; {AFTER_GUESSES}")))
+            }
+            None => Err(self.refuse("the token is wrong")),
+        }
     }
 
     /// As [`refused`]; the log says where it came from. Not the name: a password may have been typed there.

@@ -1,5 +1,6 @@
 //! The handle that doors use: look-ups on the local replica, changes by command.
 
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use benteng_consensus::Group;
@@ -10,8 +11,9 @@ use bytes::Bytes;
 use zeroize::Zeroizing;
 
 use crate::derivations::Derivations;
+use crate::guesses::{Guesses, Verdict};
 use crate::{
-    ANONYMOUS, Error, ITERATIONS_DEFAULT, Principal, Result, SITE, Secret, estate, make_scram, scram,
+    ANONYMOUS, Error, ITERATIONS_DEFAULT, Principal, Result, SITE, Secret, Tried, estate, make_scram, scram,
 };
 
 /// Access key ids are this and so many letters: 90 bits.
@@ -32,6 +34,7 @@ pub struct Identity {
     host: Host,
     logins: Derivations,
     new_passwords: Derivations,
+    guesses: Arc<Mutex<Guesses>>,
     for_operators: bool,
 }
 
@@ -77,10 +80,12 @@ pub struct AccessKey {
 }
 
 impl Identity {
-    /// The identities that `group` holds.
-    pub fn new(group: Group, host: Host) -> Identity {
+    /// The identities that `group` holds. An address may try so many `wrong_passwords` for a user before it has to wait;
+    /// 0: any number.
+    pub fn new(group: Group, host: Host, wrong_passwords: u32) -> Identity {
         let (logins, new_passwords) = (Derivations::for_logins(), Derivations::for_new_passwords());
-        Identity { group, host, logins, new_passwords, for_operators: false }
+        let guesses = Arc::new(Mutex::new(Guesses::new(wrong_passwords)));
+        Identity { group, host, logins, new_passwords, guesses, for_operators: false }
     }
 
     /// With a queue of its own for [`Identity::login`]: strangers at one door keep nobody waiting at another (I7).
@@ -109,7 +114,7 @@ impl Identity {
         .await
     }
 
-    /// A user and the verifier of its password, for doors that speak SCRAM-SHA-256.
+    /// A user and the verifier of its password, for doors that speak SCRAM-SHA-256; these ask [`Identity::admits`] next.
     /// `None`: no such user, it is disabled, or has no password.
     pub async fn scram(&self, user: &str) -> Result<Option<(Principal, Scram)>> {
         self.find(|view, confirmed| {
@@ -120,7 +125,20 @@ impl Identity {
         .await
     }
 
-    /// Checks a password; `None` if it is wrong or the user cannot log in. Takes as long either way.
+    /// Whether a password lets `user` in that was `tried` against the verifier of this `salt`: not if it is wrong, nor if
+    /// too many wrong ones came before it (decision 0067). The client is to be told the same either way, with
+    /// [`crate::AFTER_GUESSES`]. Only for users that exist.
+    pub fn admits(&self, user: &str, salt: &[u8], tried: Tried, from: &Origin) -> bool {
+        let now = self.host.clock.now();
+        let verdict =
+            self.guesses.lock().unwrap_or_else(PoisonError::into_inner).judge(user, salt, tried, from, now);
+        if verdict == Verdict::Spent {
+            tracing::warn!(principal = user, peer = %from.peer(), stranger = true, "too many wrong passwords");
+        }
+        verdict == Verdict::Admitted
+    }
+
+    /// Checks a password; `None` unless the user can log in and it [`Identity::admits`] him. Costs the same either way.
     /// The derivation runs on `Tasks::blocking`, when it is its turn; addresses take turns, and this one comes `from` there.
     /// With the user comes the salt of the password that was checked: a session keeps it for [`Identity::still`].
     pub async fn login(
@@ -142,11 +160,12 @@ impl Identity {
         let password = Zeroizing::new(password.to_owned());
         let salt = verifier.salt.clone();
         let check = move || scram::verify(&password, &verifier);
-        let right = self.logins.run_for(from, self.host.tasks.as_ref(), check).await?;
-        if !right {
+        let tried = self.logins.run_for(from, self.host.tasks.as_ref(), check).await?;
+        let who = who.filter(|_| self.admits(user, &salt, tried, from));
+        if who.is_none() {
             from.failed();
         }
-        let who = match who.filter(|_| right) {
+        let who = match who {
             // The wait for a turn may have outlasted what was known.
             Some(who) if who.confirmed => self.still(user, &salt).await?,
             other => other,

@@ -14,6 +14,7 @@ mod authorize; // role x action: the one decision
 mod derivations; // few passwords are worked on at one time
 mod error; // why a look-up or a change failed
 mod estate; // what a deleted user has left
+mod guesses; // wrong passwords have a budget
 mod identity; // the handle that doors use
 mod principal; // who calls
 mod reset; // a new password by the root key
@@ -24,6 +25,7 @@ pub use action::{Action, Resource};
 pub use authorize::{Denied, Grant, SITE_SCHEMAS, authorize, grant};
 pub use benteng_meta::{Role, Scram};
 pub use error::{Error, Result};
+pub use guesses::{AFTER_GUESSES, Tried};
 pub use identity::{AccessKey, Identity, NewKey, User};
 pub use principal::{ANONYMOUS, Principal, SITE};
 pub use reset::ResetKey;

@@ -8,6 +8,8 @@ use ring::pbkdf2;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
+use crate::Tried;
+
 /// Fewer rounds than this RFC 7677 does not allow.
 pub const ITERATIONS_MIN: u32 = 4096;
 /// Rounds of new passwords: about 10 ms on a small server, four times the minimum.
@@ -35,12 +37,14 @@ pub fn make_scram(password: &str, salt: [u8; 16], iterations: u32) -> Scram {
 }
 
 /// Whether the password is the verifier's, in time that does not depend on how wrong it is.
-pub(crate) fn verify(password: &str, scram: &Scram) -> bool {
+/// The mark of a wrong one is as hard to invert as a verifier.
+pub(crate) fn verify(password: &str, scram: &Scram) -> Tried {
     if password.len() > PASSWORD_MAX {
-        return false;
+        return Tried::Wrong(None);
     }
     let salted = derive(password, &scram.salt, scram.iterations.clamp(1, ITERATIONS_MAX));
-    salted.as_ref().ct_eq(&scram.salted_password).into()
+    let wrong = Tried::Wrong(salted.first_chunk().copied().map(u64::from_be_bytes));
+    if salted.as_ref().ct_eq(&scram.salted_password).into() { Tried::Right } else { wrong }
 }
 
 /// Whether a password may be set: every door can carry it unchanged.
@@ -80,9 +84,11 @@ mod tests {
         for (password, same) in
             [("kata sandi", true), ("kata sand", false), ("kata sandi ", false), ("", false)]
         {
-            assert_eq!(verify(password, &scram), same, "{password:?}");
+            assert_eq!(verify(password, &scram) == Tried::Right, same, "{password:?}");
         }
-        assert!(!verify(&"x".repeat(PASSWORD_MAX + 1), &scram));
+        assert_eq!(verify(&"x".repeat(PASSWORD_MAX + 1), &scram), Tried::Wrong(None));
+        let [one, again, other] = ["lama", "lama", "lain"].map(|password| verify(password, &scram));
+        assert!(one == again && one != other);
     }
 
     #[test]

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use benteng_host::{Arrival, Entrance, Fut, Host, Listener, Seat, Task, random_array, timeout};
-use benteng_identity::{Identity, Principal, Scram};
+use benteng_host::{Arrival, Entrance, Fut, Host, Listener, Origin, Seat, Task, timeout};
+use benteng_identity::{Identity, Principal, Scram, Tried};
 use benteng_lake::Lake;
 use datafusion::execution::context::SessionContext;
 use futures::StreamExt;
@@ -54,11 +54,13 @@ pub struct Options {
     pub statement_timeout: Option<Duration>,
     /// Time from the first byte to a finished login.
     pub login_timeout: Duration,
+    /// The salts that are shown for unknown users derive from it: the same at all nodes and starts, as those of real ones are.
+    pub decoy_secret: [u8; 32],
 }
 
 impl Options {
     /// The defaults, listening on `listen`.
-    pub fn new(listen: impl Into<String>) -> Options {
+    pub fn new(listen: impl Into<String>, decoy_secret: [u8; 32]) -> Options {
         Options {
             listen: listen.into(),
             tls: None,
@@ -66,6 +68,7 @@ impl Options {
             message_bytes: 16 << 20,
             statement_timeout: None,
             login_timeout: Duration::from_secs(60),
+            decoy_secret,
         }
     }
 }
@@ -77,6 +80,9 @@ pub trait Logins: Send + Sync + 'static {
         &self,
         user: &str,
     ) -> BoxFuture<'static, Result<Option<(Principal, Scram)>, benteng_identity::Error>>;
+
+    /// As [`Identity::admits`].
+    fn admits(&self, user: &str, salt: &[u8], tried: Tried, from: &Origin) -> bool;
 }
 
 impl Logins for Identity {
@@ -86,6 +92,10 @@ impl Logins for Identity {
     ) -> BoxFuture<'static, Result<Option<(Principal, Scram)>, benteng_identity::Error>> {
         let (identity, user) = (self.clone(), user.to_owned());
         Box::pin(async move { Identity::scram(&identity, &user).await })
+    }
+
+    fn admits(&self, user: &str, salt: &[u8], tried: Tried, from: &Origin) -> bool {
+        Identity::admits(self, user, salt, tried, from)
     }
 }
 
@@ -97,8 +107,6 @@ pub(crate) struct Door {
     pub(crate) template: SessionContext,
     pub(crate) options: Options,
     pub(crate) sessions: Arc<Sessions>,
-    /// What unknown users are shown derives from it; of this process.
-    pub(crate) decoy_secret: [u8; 32],
     /// Connections that have logged in.
     places: AtomicUsize,
 }
@@ -148,7 +156,6 @@ impl PgDoor {
         let addr = listener.local_addr();
         let (stop, stopping) = watch::channel(false);
         let door = Arc::new(Door {
-            decoy_secret: random_array(host.random.as_ref()),
             host: host.clone(),
             logins: Box::new(logins),
             lake,
@@ -213,7 +220,7 @@ pub(crate) async fn told_to_stop(stop: &mut watch::Receiver<bool>) {
 async fn serve(door: Arc<Door>, seat: Arc<Seat>, socket: Socket, stopping: watch::Receiver<bool>) {
     metrics::counter!("benteng_sql_connections_total").increment(1);
     let peer = seat.peer();
-    let login = startup::begin(&door, socket, peer, stopping.clone());
+    let login = startup::begin(&door, socket, seat.origin(), stopping.clone());
     let begun = tokio::select! {
         biased;
         begun = timeout(door.host.clock.as_ref(), door.options.login_timeout, login) => begun,

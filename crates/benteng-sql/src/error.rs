@@ -2,6 +2,7 @@
 //! those texts stand in one table here, each with a test that provokes it for real.
 
 use arrow::error::ArrowError;
+use benteng_identity::AFTER_GUESSES;
 use benteng_lake::{Error as LakeError, find_cause};
 use benteng_meta::LakeRejection;
 use benteng_objects::Error as ObjectsError;
@@ -34,6 +35,12 @@ impl SqlError {
 
     pub(crate) fn fatal(code: &'static str, message: impl Into<String>) -> SqlError {
         SqlError { fatal: true, ..SqlError::new(code, message) }
+    }
+
+    /// In PostgreSQL's words, whether the password is wrong, the user unknown or the budget of guesses spent.
+    pub(crate) fn wrong_password(user: &str) -> SqlError {
+        let text = format!("password authentication failed for user \"{}\"", user.escape_debug());
+        SqlError::new("28P01", text).hint(AFTER_GUESSES)
     }
 
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> SqlError {

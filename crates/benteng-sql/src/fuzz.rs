@@ -140,7 +140,10 @@ pub fn login(bytes: &[u8]) {
             let (first, last) = (&rest[..at], rest.get(at + 1..).unwrap_or_default());
             if let Ok((exchange, answer)) = scram::Exchange::begin(first, verifier(), "s") {
                 assert!(answer.starts_with("r="));
-                assert!(!matches!(exchange.finish(last), Ok(Some(_))), "I5: a proof that nobody could make");
+                assert!(
+                    !matches!(exchange.finish(last, |_| true), Ok(Some(_))),
+                    "I5: a proof that nobody could make"
+                );
             }
         }
     }

@@ -4,7 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use benteng_identity::Scram;
+use benteng_identity::{Scram, Tried};
 use bytes::Bytes;
 use ring::{digest, hmac};
 use subtle::ConstantTimeEq;
@@ -28,7 +28,7 @@ pub(crate) struct Exchange {
 }
 
 /// A verifier that no password fits, the same each time for the same name.
-/// `secret`: random, of this process. Its iterations are those of new users.
+/// `secret`: of the site, so every node shows the same, as of a real user. Its iterations are those of new users.
 pub(crate) fn decoy(secret: &[u8; 32], user: &str) -> Scram {
     let key = hmac::Key::new(hmac::HMAC_SHA256, secret);
     let tag =
@@ -91,9 +91,14 @@ impl Exchange {
         Ok((exchange, server_first))
     }
 
-    /// Checks the client-final-message. `Ok(None)`: the password is wrong.
-    /// Returns the server-final-message, which proves the server in turn.
-    pub(crate) fn finish(self, message: &[u8]) -> Result<Option<String>, Malformed> {
+    /// Checks the client-final-message. The server-final-message, which proves the server in turn, is only for whom it
+    /// admits: else the password could be guessed from it. It is always made, since a right password may be refused, too,
+    /// and must take no longer then.
+    pub(crate) fn finish(
+        self,
+        message: &[u8],
+        admits: impl FnOnce(Tried) -> bool,
+    ) -> Result<Option<String>, Malformed> {
         let message = std::str::from_utf8(message).map_err(|_| Malformed("not UTF-8"))?;
         let (without_proof, proof) = message.rsplit_once(",p=").ok_or(Malformed("no proof"))?;
         let proof = BASE64.decode(proof).map_err(|_| Malformed("the proof is not base64"))?;
@@ -111,11 +116,10 @@ impl Exchange {
         let signature = sign(stored_key.as_ref(), text.as_bytes());
         let expected: Vec<u8> =
             client_key.as_ref().iter().zip(signature.as_ref()).map(|(k, s)| k ^ s).collect();
-        if !bool::from(expected.ct_eq(&proof)) {
-            return Ok(None);
-        }
+        let tried = if expected.ct_eq(&proof).into() { Tried::Right } else { Tried::Wrong(None) };
         let server_key = sign(&self.verifier.salted_password, b"Server Key");
-        Ok(Some(format!("v={}", BASE64.encode(sign(server_key.as_ref(), text.as_bytes())))))
+        let last = format!("v={}", BASE64.encode(sign(server_key.as_ref(), text.as_bytes())));
+        Ok((admits(tried) && tried == Tried::Right).then_some(last))
     }
 }
 
@@ -144,22 +148,27 @@ mod tests {
             first,
             "r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"
         );
-        let last = exchange.finish(FINAL.as_bytes()).expect("well formed");
+        let last = exchange.finish(FINAL.as_bytes(), |_| true).expect("well formed");
         assert_eq!(last.as_deref(), Some("v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
     }
 
     #[test]
     fn a_wrong_proof_is_refused_and_a_wrong_nonce_is_malformed() {
-        assert_eq!(rfc().0.finish(FINAL.replace("p=dHz", "p=eHz").as_bytes()), Ok(None));
-        assert!(rfc().0.finish(FINAL.replace("k0,", "k1,").as_bytes()).is_err());
+        assert_eq!(rfc().0.finish(FINAL.replace("p=dHz", "p=eHz").as_bytes(), |_| true), Ok(None));
+        assert!(rfc().0.finish(FINAL.replace("k0,", "k1,").as_bytes(), |_| true).is_err());
         assert!(
-            rfc().0.finish(FINAL.replace("biws", "eSws").as_bytes()).is_err(),
+            rfc().0.finish(FINAL.replace("biws", "eSws").as_bytes(), |_| true).is_err(),
             "the GS2 header was changed"
         );
         assert_eq!(
-            rfc().0.finish(b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p="),
+            rfc().0.finish(b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=", |_| true),
             Ok(None)
         );
+    }
+
+    #[test]
+    fn i5_a_right_proof_that_is_not_admitted_gets_no_answer() {
+        assert_eq!(rfc().0.finish(FINAL.as_bytes(), |tried| tried != Tried::Right), Ok(None));
     }
 
     #[test]
@@ -190,7 +199,7 @@ mod tests {
             let _ = initial(&bytes);
             let _ = Exchange::begin(&bytes, decoy(&[0; 32], "x"), "s");
             if let Ok((exchange, _)) = Exchange::begin(text.as_bytes(), decoy(&[0; 32], "x"), "s") {
-                let _ = exchange.finish(&bytes);
+                let _ = exchange.finish(&bytes, |_| true);
             }
         }
     }

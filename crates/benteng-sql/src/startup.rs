@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
-use benteng_host::random_array;
+use benteng_host::{Origin, random_array};
 use benteng_lake::CATALOG;
 use benteng_meta::Role;
 use bytes::Bytes;
@@ -60,9 +60,10 @@ impl From<SqlError> for NoSession {
 pub(crate) async fn begin(
     door: &Arc<Door>,
     socket: Socket,
-    peer: SocketAddr,
+    from: &Origin,
     stopping: watch::Receiver<bool>,
 ) -> Option<Connection> {
+    let peer = from.peer();
     let (mut wire, parameters) = match first(door, socket).await {
         Ok(begun) => begun,
         Err((wire, why)) => {
@@ -70,7 +71,7 @@ pub(crate) async fn begin(
             return None;
         }
     };
-    match login(door, &mut wire, parameters).await {
+    match login(door, &mut wire, from, parameters).await {
         Ok(mut connection) if !*stopping.borrow() => {
             connection.take_wire(wire, door.options.message_bytes);
             Some(connection)
@@ -166,6 +167,7 @@ async fn first(door: &Arc<Door>, socket: Socket) -> Result<Begun, (Option<Wire>,
 async fn login(
     door: &Arc<Door>,
     wire: &mut Wire,
+    from: &Origin,
     mut parameters: BTreeMap<String, String>,
 ) -> Result<Connection, NoSession> {
     let user = parameters.remove("user").filter(|user| !user.is_empty());
@@ -174,7 +176,7 @@ async fn login(
     if parameters.remove("replication").is_some_and(|v| v != "false" && v != "off" && v != "0") {
         return Err(SqlError::new("0A000", "replication connections are not supported").into());
     }
-    let login = authenticate(door, wire, &user).await?;
+    let login = authenticate(door, wire, &user, from).await?;
     // Only now: else anybody could take all of them, by naming a user and saying no more.
     let place = door.place().ok_or_else(|| {
         SqlError::new(
@@ -215,9 +217,14 @@ async fn login(
     Ok(Connection::new(Arc::clone(door), login, session, settings, entry, place))
 }
 
-/// SCRAM-SHA-256. Whoever fails learns only that he failed: the answers for a wrong password
-/// and for an unknown user are the same, and so is the work.
-async fn authenticate(door: &Arc<Door>, wire: &mut Wire, user: &str) -> Result<Login, NoSession> {
+/// SCRAM-SHA-256. Whoever fails learns only that he failed: the answers for a wrong password,
+/// for an unknown user and after too many guesses are the same, and so is the work.
+async fn authenticate(
+    door: &Arc<Door>,
+    wire: &mut Wire,
+    user: &str,
+    from: &Origin,
+) -> Result<Login, NoSession> {
     wire.put(&Authentication::SASL(vec![MECHANISM.to_owned()]))?;
     wire.flush().await?;
     let initial = password(wire).await?;
@@ -225,7 +232,7 @@ async fn authenticate(door: &Arc<Door>, wire: &mut Wire, user: &str) -> Result<L
     let found = door.logins.scram(user).await.map_err(|e| unchecked(&e))?;
     let (principal, verifier) = match found {
         Some((principal, verifier)) => (Some(principal), verifier),
-        None => (None, scram::decoy(&door.decoy_secret, user)),
+        None => (None, scram::decoy(&door.options.decoy_secret, user)),
     };
     let salt = verifier.salt.clone();
     let nonce = BASE64.encode(random_array::<18>(door.host.random.as_ref()));
@@ -235,16 +242,14 @@ async fn authenticate(door: &Arc<Door>, wire: &mut Wire, user: &str) -> Result<L
     wire.put(&Authentication::SASLContinue(server_first.into()))?;
     wire.flush().await?;
     let last = password(wire).await?;
-    let proof = exchange.finish(&last).map_err(|e| SqlError::new("08P01", e.to_string()))?;
+    let admits = |tried| principal.is_some() && door.logins.admits(user, &salt, tried, from);
+    let proof = exchange.finish(&last, admits).map_err(|e| SqlError::new("08P01", e.to_string()))?;
     match (proof, principal) {
         (Some(server_final), Some(principal)) => {
             wire.put(&Authentication::SASLFinal(server_final.into()))?;
             Ok(Login { principal: Arc::new(principal), salt })
         }
-        _ => {
-            let text = format!("password authentication failed for user \"{}\"", user.escape_debug());
-            Err(SqlError::new("28P01", text).into())
-        }
+        _ => Err(SqlError::wrong_password(user).into()),
     }
 }
 

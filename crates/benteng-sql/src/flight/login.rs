@@ -172,8 +172,7 @@ impl Logins {
         let peer = from.peer();
         let credential = Credential::Password { user: user.clone(), password, from };
         let Some((principal, salt)) = self.ask(credential).await? else {
-            let text = format!("password authentication failed for user \"{}\"", user.escape_debug());
-            return Err(refused(peer, SqlError::new("28P01", text)));
+            return Err(refused(peer, SqlError::wrong_password(&user)));
         };
         let login = Arc::new(Login::new(user, salt, self.idle));
         self.view(&login, principal).map_err(|e| refused(peer, e))?;

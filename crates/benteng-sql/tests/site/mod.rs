@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arrow::array::{Int64Array, RecordBatch};
+use benteng_host::Origin;
 use benteng_host::real::host;
-use benteng_identity::{Principal, Role, Scram, make_scram};
+use benteng_identity::{Principal, Role, Scram, Tried, make_scram};
 use benteng_lake::{Lake, LakeOptions, Result, StoreSource, SystemSnapshot, SystemSource, Viewer};
 use benteng_meta::ids::*;
 use benteng_meta::{BucketRow, Doors, ETag, NodeRow, NodeState, ObjectRow, UsageRow};
@@ -39,7 +40,7 @@ impl Site {
         };
         let stores = Arc::new(Stores(data().await));
         let lake = Lake::over(&host(), stores, Arc::new(Rows), options).expect("lake");
-        let options = Options { max_connections: CONNECTIONS, ..Options::new("127.0.0.1:0") };
+        let options = Options { max_connections: CONNECTIONS, ..Options::new("127.0.0.1:0", [9; 32]) };
         let door = PgDoor::start(host(), Users, lake.clone(), options).await.expect("door");
         Site { door, lake, spill }
     }
@@ -118,6 +119,10 @@ impl Logins for Users {
             let principal = |role| Principal { name: user, roles: vec![role], opd: None, confirmed: true };
             Ok(role.map(|role| (principal(role), Scram::clone(&VERIFIER))))
         })
+    }
+
+    fn admits(&self, _: &str, _: &[u8], tried: Tried, _: &Origin) -> bool {
+        tried == Tried::Right
     }
 }
 
