@@ -105,7 +105,9 @@ impl Door {
     fn new() -> Door {
         let ((backlog, queue), clock) = (mpsc::unbounded(), Arc::new(Stepped::default()));
         let (listener, proxies) = (Box::new(Backlog(queue)), [IpNet::from(peer(PROXY).ip())].into());
-        let host = Host { clock: clock.clone(), ..crate::real::host() };
+        // A host wants one. Nothing runs in it: the tests poll by themselves.
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        let host = Host { clock: clock.clone(), ..runtime.block_on(async { crate::real::host() }) };
         Door { port: Port { listener, host, proxies, awaited: FuturesUnordered::new() }, clock, backlog }
     }
 
