@@ -78,11 +78,35 @@ async fn dial(name: &str) -> io::Result<TcpStream> {
 fn socket_for(address: SocketAddr) -> io::Result<TcpSocket> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     socket.set_nodelay(true)?;
-    if !address.ip().is_loopback() {
+    if is_local(address) {
+        unpace(&SockRef::from(&socket));
+    } else {
         // Told in the SYN, so it holds both ways.
         SockRef::from(&socket).set_tcp_mss(SEGMENT_MAX)?;
     }
     Ok(socket)
+}
+
+/// The next connection, with the options of [`Tcp`].
+async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
+    let (stream, peer) = listener.accept().await?;
+    stream.set_nodelay(true)?;
+    keep_alive(&stream)?;
+    if is_local(peer) {
+        unpace(&SockRef::from(&stream));
+    }
+    Ok((stream, peer))
+}
+
+fn is_local(peer: SocketAddr) -> bool {
+    peer.ip().to_canonical().is_loopback()
+}
+
+/// For a connection that stays on the machine, where no queue of a network is to be spared. BBR would arm a timer for every
+/// few segments all the same, which costs a virtual machine a sixth of a large download (decision 0069).
+fn unpace(socket: &SockRef<'_>) {
+    // Every kernel has Reno and lets anybody choose it (tcp(7)), unless a route forbids that: it is only slower then.
+    let _ = socket.set_tcp_congestion(b"reno");
 }
 
 struct Bound {
@@ -98,9 +122,7 @@ impl Listener for Bound {
     fn accept(&mut self) -> BoxFuture<'_, Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, peer) =
-                self.inner.accept().await.map_err(|e| Error::new("accept on", &self.local, e))?;
-            let set = stream.set_nodelay(true).and_then(|()| keep_alive(&stream));
-            set.map_err(|e| Error::new("accept on", &self.local, e))?;
+                accept(&self.inner).await.map_err(|e| Error::new("accept on", &self.local, e))?;
             Ok((Box::new(stream) as Box<dyn Stream>, peer))
         })
     }
@@ -160,6 +182,21 @@ mod tests {
                 assert_eq!(SockRef::from(end).tcp_mss().expect("it is TCP") <= SEGMENT_MAX, small);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn only_what_stays_on_the_machine_leaves_its_congestion_control() {
+        let chosen = |socket: SockRef<'_>| socket.tcp_congestion().expect("it is TCP");
+        let usual = chosen((&TcpSocket::new_v4().expect("a socket")).into());
+        let far = socket_for(([192, 0, 2, 1], 1).into()).expect("a socket");
+        assert_eq!(chosen((&far).into()), usual);
+        let listener = listen("127.0.0.1:0").await.expect("a port");
+        let dialled = dial(&listener.local_addr().expect("bound").to_string()).await.expect("it is open");
+        let (accepted, _) = accept(&listener).await.expect("the client comes");
+        for end in [&dialled, &accepted] {
+            assert!(chosen(end.into()).starts_with(b"reno\0"));
+        }
+        assert!(is_local("[::ffff:127.0.0.1]:1".parse().expect("an address")), "at a door of both families");
     }
 
     #[tokio::test]
