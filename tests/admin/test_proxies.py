@@ -5,10 +5,7 @@ import contextlib
 import http.client
 import itertools
 import json
-import re
-import shutil
 import ssl
-import subprocess
 from pathlib import Path
 
 import boto3
@@ -16,12 +13,11 @@ import psycopg
 import pytest
 from processes import Node, Site, until
 from pyarrow import flight
+from strikes.balancer import PROXY, USUAL, haproxy
 from strikes.ports import free_ports
 from strikes.strangers import LIVE, socket_from
 
-CONFIG = Path(__file__).parents[2] / "ops" / "haproxy.cfg"
-PROXY, USER, GUESSER = "127.0.0.9", "127.0.0.2", "127.0.0.3"
-USUAL = {7400: "s3", 7401: "http", 7402: "sql", 7403: "flight"}
+USER, GUESSER = "127.0.0.2", "127.0.0.3"
 BEHIND = {"BENTENG_LISTEN__PROXIES": f"192.0.2.0/24,{PROXY}"}
 
 
@@ -32,28 +28,12 @@ def site(binary, tmp_path):
 
 
 @contextlib.contextmanager
-def haproxy(node, header):
-    """Its ports. Of its three nodes only the second is there."""
-    *own, closed = free_ports(len(USUAL) + 1)
-    ports = dict(zip(USUAL.values(), own))
-    text = re.sub(r"bind :(\d+)", lambda bind: f"bind 127.0.0.1:{ports[USUAL[int(bind[1])]]}", CONFIG.read_text())
-    text = re.sub(r"node-(\d):(\d+)", lambda to: f"127.0.0.1:{node.ports[USUAL[int(to[2])]] if to[1] == '2' else closed}", text)
-    for usual, here in ("# source 192.0.2.9", f"source {PROXY}"), ("/etc/haproxy/benteng-ca.pem", ca(node)), ("send-proxy-v2", header):
-        text = text.replace(usual, here)
-    file, log = node.site.folder / "haproxy.cfg", node.site.folder / "haproxy.log"
-    file.write_text(text)
-    with open(log, "w") as out:
-        process = subprocess.Popen([shutil.which("haproxy") or "/usr/sbin/haproxy", "-db", "-f", file], stdout=out, stderr=out)
-    try:
-        def has_checked():
-            assert process.poll() is None, log.read_text()
-            return all(f"benteng-flight/node-{number} is DOWN" in log.read_text() for number in (1, 3))
-
-        until("the nodes that are not there are left out", has_checked)
+def before(node, header):
+    """The ports of a balancer. Of its three nodes only the second is there."""
+    closed = dict.fromkeys(USUAL.values(), free_ports(1)[0])
+    with haproxy(node.site.folder, [closed, node.ports, closed], ca(node), header) as (ports, said):
+        until("the others are left out", lambda: all(f"benteng-flight/node-{number} is DOWN" in said() for number in (1, 3)))
         yield ports
-    finally:
-        process.kill()
-        process.wait()
 
 
 def ca(node):
@@ -78,7 +58,7 @@ def peers(node, message):
 def test_clients_of_all_doors_are_served_and_told_apart(site, header):
     node = site.found(more="[tls]\nloopback = true\n", env=BEHIND)
     password, wrong = site.env["BENTENG_ADMIN_PASSWORD"], (f"tebakan-{number}" for number in itertools.count())
-    with haproxy(node, header) as ports:
+    with before(node, header) as ports:
         s3 = boto3.client("s3", endpoint_url=f"https://127.0.0.1:{ports['s3']}", region_name="us-east-1", verify=ca(node),
                           aws_access_key_id=site.key["access_key_id"], aws_secret_access_key=site.key["secret_access_key"])
         s3.create_bucket(Bucket="arsip")

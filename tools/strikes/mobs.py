@@ -22,6 +22,8 @@ NEWCOMER_MAX = 1
 MACHINES_MAX = 30
 # Each mob and each visitor comes from a network of his own, 127.N.0.0/16 or one address of 127.255.0.0/16: the node remembers addresses.
 NETWORKS, VISITORS = itertools.count(1), itertools.count()
+# The number of the node that a load balancer stands for.
+BALANCER = 0
 
 
 def run(binary, folder, options, draw):
@@ -57,15 +59,16 @@ def run(binary, folder, options, draw):
 def beside(cluster, mob, count, doors, struck, machines=0):
     """The agency's requests beside one mob at the nodes `struck`, which comes from so many other `machines`: the breaches, and the worst
     99th percentile through other nodes, in ms."""
-    what = f"{mob.__name__} of {count} at {' and '.join(doors)} of {'the leader' if len(struck) == 1 else 'all nodes'}" + f", from {machines} elsewhere" * bool(machines)
     leader, term = cluster.leader(), newest_term(cluster)
-    ways = {"others": [node for node in cluster.nodes if node != leader], "leader": [leader]}
+    name, front = ("balancer", BALANCER) if struck == [BALANCER] else ("leader", leader)
+    what = f"{mob.__name__} of {count} at {' and '.join(doors)} of {f'the {name}' if len(struck) == 1 else 'all nodes'}" + f", from {machines} elsewhere" * bool(machines)
+    ways = {"others": [node for node in cluster.nodes if node != leader], name: [front]}
     with concurrent.futures.ThreadPoolExecutor() as pool:
         rounds = mob(places(cluster, struck, doors, count, machines))
         next(rounds)
         words = ("--size", "4KiB", "--concurrency", "2", "--seconds", str(SECONDS), "--verify", *cluster.ca(leader))
         ends = {way: pool.submit(end, begin(cluster, "put,get", "--prefix", f"{way}/", *words, nodes=nodes)) for way, nodes in ways.items()}
-        newcomers = {"SQL": lambda: cluster.sql(leader, "SELECT 1")} | (by_other_doors(cluster, leader, "s3" if "s3" in doors else "http") if machines else {})
+        newcomers = {"SQL": lambda: cluster.sql(front, "SELECT 1")} | (by_other_doors(cluster, front, "s3" if "s3" in doors else "http") if machines else {})
         asked = {way: pool.submit(ask, newcomer, ends.values()) for way, newcomer in newcomers.items()}
         while not all(asking.done() for asking in asked.values()):
             next(rounds)
