@@ -124,31 +124,20 @@ impl<'a> Recovery<'a> {
         let mut claimed = walk.at();
         loop {
             match walk.next().await? {
-                Step::Record(found) => claimed = claimed.max(self.claim_of(number, &base, &found)),
+                Step::Record(found) => claimed = claimed.max(claim_of(number, len, &base, &found)),
                 Step::End => break,
                 Step::Bad(_) if planted(Bug::DamageCut) => break,
                 Step::Bad(_) => {
                     let from = walk.at() + 1;
                     match walk.hunt(from).await? {
                         // A record behind a bad one: its header still tells what was durable.
-                        Some(found) => claimed = claimed.max(self.claim_of(number, &base, &found)),
+                        Some(found) => claimed = claimed.max(claim_of(number, len, &base, &found)),
                         None => break,
                     }
                 }
             }
         }
         Ok(Newest { number, reader, boot: header.boot, base, claimed, len })
-    }
-
-    /// Up to where a record proves the segment durable.
-    fn claim_of(&self, number: SegmentNo, base: &Base, found: &Found) -> u64 {
-        if planted(Bug::TailTrustedInPlace) {
-            return found.end();
-        }
-        let by_claim = if found.header.claim.segment == number { found.header.claim.offset } else { 0 };
-        // The base was durable before the segment got its name.
-        let by_base = if found.header.number < base.records { found.end() } else { 0 };
-        by_claim.max(by_base)
     }
 
     /// Releases and sticky records of the newest segment, up to its greatest claim.
@@ -316,14 +305,17 @@ impl<'a> Recovery<'a> {
         closed: Closed,
         tail: Vec<TailRecord>,
     ) -> Result<Active, Error> {
+        let (Some(number), Some(boot)) = (newest.number.0.checked_add(1), newest.boot.checked_add(1)) else {
+            return Err(Error::damaged(newest.number, 0, "its header has a number that none can follow"));
+        };
         self.live.insert(closed.number, closed);
         // A segment without records of callers is needed by nobody: boots in a row take no room.
         let idle: Vec<SegmentNo> = self.live.values().filter(|c| c.history == 0).map(|c| c.number).collect();
         self.live.retain(|_, closed| closed.history > 0);
         let sticky = self.sticky.list();
         let plan = Plan {
-            number: SegmentNo(newest.number.0 + 1),
-            boot: newest.boot + 1,
+            number: SegmentNo(number),
+            boot,
             claim: Position { segment: closed.number, offset: closed.end },
             live: self.live.values().copied().collect(),
             sticky: &sticky,
@@ -392,6 +384,19 @@ async fn recall(
         return known;
     }
     BTreeMap::new()
+}
+
+/// Up to where a record proves its segment, a file of `len` bytes, durable.
+fn claim_of(segment: SegmentNo, len: u64, base: &Base, found: &Found) -> u64 {
+    if planted(Bug::TailTrustedInPlace) {
+        return found.end();
+    }
+    let claim = found.header.claim;
+    // No writer claims what is not there. Such a claim makes damage of the rest of the file, and of no more.
+    let by_claim = if claim.segment == segment { claim.offset.min(len) } else { 0 };
+    // The base was durable before the segment got its name.
+    let by_base = if found.header.number < base.records { found.end() } else { 0 };
+    by_claim.max(by_base)
 }
 
 /// The base, at which `walk` stands, and the end of the segment before, which it claims.
