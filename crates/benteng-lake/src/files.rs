@@ -65,7 +65,14 @@ struct Taker<F> {
 impl<F: Fn(usize) -> String> Taker<F> {
     fn take(&mut self, function: &ObjectName, args: &[FunctionArg]) -> Result<Option<ObjectName>> {
         let function = function.to_string().to_ascii_lowercase();
-        let Some(call) = Call::parse(&function, args)? else { return Ok(None) };
+        let Some(call) = Call::parse(&function, args)? else {
+            // The engine would pass over their names.
+            if args.iter().any(|arg| matches!(arg, FunctionArg::Named { .. })) {
+                let what = format!("{function} with named arguments");
+                return Err(Error::NotSupported { what, instead: "give them in their order" });
+            }
+            return Ok(None);
+        };
         let table = (self.name)(self.calls.len());
         self.calls.push(call);
         let part = |text: &str| Ident::with_quote('"', text);
@@ -283,13 +290,11 @@ impl TableProvider for FilesTable {
 
 #[cfg(test)]
 mod tests {
-    use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-    use datafusion::sql::sqlparser::parser::Parser;
-
     use super::*;
+    use crate::grammar::parse_text;
 
     fn take(sql: &str) -> Result<(String, Vec<Call>)> {
-        let mut statement = Parser::parse_sql(&PostgreSqlDialect {}, sql).expect("parses").remove(0);
+        let mut statement = parse_text(sql).expect("parses").remove(0);
         let calls = take_calls(&mut statement, |n| format!("read_{n}"))?;
         Ok((statement.to_string(), calls))
     }

@@ -6,7 +6,6 @@ use std::collections::HashMap;
 use datafusion::sql::sqlparser::ast::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, OrderByExpr, Value,
 };
-use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 use iceberg::spec::{
@@ -37,7 +36,7 @@ pub(super) fn read(schema: &Schema, mut options: HashMap<String, String>) -> Res
         }
     }
     if let Some(text) = options.remove(last_write::OPTION) {
-        let columns = list(&text, Parser::parse_identifier)?;
+        let columns = list(&text, |parser| parser.parse_identifier())?;
         let columns: Vec<String> = columns.iter().map(folded).collect();
         options.insert(last_write::PROPERTY.to_owned(), last_write::property(schema, &columns)?);
     }
@@ -81,20 +80,20 @@ pub(super) fn named_apart(
 }
 
 /// All of a text, as terms between commas; it may have none.
-fn list<T>(text: &str, term: impl FnMut(&mut Parser<'static>) -> Result<T, ParserError>) -> Result<Vec<T>> {
+fn list<T>(text: &str, term: impl FnMut(&mut Parser<'_>) -> Result<T, ParserError>) -> Result<Vec<T>> {
     if text.trim().is_empty() {
         return Ok(Vec::new());
     }
-    let bad = |e: ParserError| Error::BadArgument(format!("{text:?} cannot be read: {e}"));
-    let mut parser = Parser::new(&PostgreSqlDialect {}).try_with_sql(text).map_err(bad)?;
-    let terms = parser.parse_comma_separated(term).map_err(bad)?;
-    parser.expect_token(&Token::EOF).map_err(bad)?;
-    Ok(terms)
+    let terms = crate::grammar::parse_part(text, |parser| {
+        let terms = parser.parse_comma_separated(term)?;
+        parser.expect_token(&Token::EOF).map(|_| terms)
+    });
+    terms.map_err(|e| Error::BadArgument(format!("{text:?} cannot be read: {e}")))
 }
 
 fn partitions(schema: &Schema, text: &str) -> Result<UnboundPartitionSpec> {
     let mut builder = UnboundPartitionSpec::builder();
-    for term in list(text, Parser::parse_expr)? {
+    for term in list(text, |parser| parser.parse_expr())? {
         let (column, transform) = term_of(&term)?;
         let field = schema.field_by_name(&column).ok_or_else(|| missing(&column))?;
         // Names as other engines give them.
@@ -111,7 +110,7 @@ fn partitions(schema: &Schema, text: &str) -> Result<UnboundPartitionSpec> {
 
 fn order(schema: &Schema, text: &str) -> Result<SortOrder> {
     let mut builder = SortOrder::builder();
-    for term in list(text, Parser::parse_order_by_expr)? {
+    for term in list(text, |parser| parser.parse_order_by_expr())? {
         let OrderByExpr { expr, options, .. } = term;
         let (column, transform) = term_of(&expr)?;
         let source_id = schema.field_by_name(&column).ok_or_else(|| missing(&column))?.id;

@@ -46,9 +46,6 @@ impl Call {
                 FunctionArg::Named { name, arg: FunctionArgExpr::Expr(value), .. } if n > 0 => {
                     set(function, &mut format, &name.value, value)?;
                 }
-                FunctionArg::ExprNamed { name, arg: FunctionArgExpr::Expr(value), .. } if n > 0 => {
-                    set(function, &mut format, &name.to_string(), value)?;
-                }
                 other => {
                     return Err(bad(format!(
                         "{function}: argument {other} is not understood; write name => value"
@@ -212,14 +209,13 @@ fn exactly(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use datafusion::sql::sqlparser::ast::{SetExpr, Statement, TableFactor};
-    use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
-    use datafusion::sql::sqlparser::parser::Parser;
 
     use super::*;
+    use crate::grammar::parse_text;
 
     fn call(text: &str) -> Result<Call> {
         let sql = format!("SELECT * FROM {text}");
-        let statement = Parser::parse_sql(&PostgreSqlDialect {}, &sql).expect("parses").remove(0);
+        let statement = parse_text(&sql).expect("parses").remove(0);
         let Statement::Query(query) = statement else { panic!("a query") };
         let SetExpr::Select(select) = *query.body else { panic!("a select") };
         let TableFactor::Table { name, args: Some(args), .. } = &select.from[0].relation else {
