@@ -125,8 +125,8 @@ class Bit:
             written = list(stretches(file, place == "chunks" or (place == "log" and draw.random() < 0.5)))
             # What was written just now is outside the fault model (J3).
             time.sleep(0.1)
-        if not any(written):
-            # A table that is just being begun.
+        if not any(written) or not path.exists():
+            # A table that is just being begun; or a segment that was released, and has had its last reading by now.
             return file.close()
         stretch = draw.choices(written, map(len, written))[0]
         bit = cls(site, node, file, draw.choice(stretch))
