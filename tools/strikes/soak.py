@@ -3,9 +3,9 @@ as they were. The first fifth of the time warms up; then the first third is held
 
 The peak is that of a site which has worked for a while: it is measured the same way before and after, behind minutes at 70 %.
 
-A virtual machine's host may give the processors to others, or let them run slower, and 70 % of an early peak is then more
-than the site bears late. So a fixed piece of work is timed all along, also while the peak is measured, and the load follows:
-always 70 % of what this machine bears now. The peak is measured once more in the end, and what the load was of that is said.
+The load is fixed: 70 % of the peak before it. A virtual machine's host may give the processors to others, or let them run slower,
+so a fixed piece of work is timed all along and told with each round. It explains a run and excuses none: the site shares
+the processors' caches with it, and a load that followed it could fall when the site does more.
 
 The nodes share the machine and have one worker each, as `benteng dev` starts them (decision 0007).
 
@@ -13,15 +13,16 @@ Times of answers are judged as they are. What the site itself does more of with 
 operation, in pieces of that work, may grow no more than the times of answers.
 """
 
-import pathlib, statistics, subprocess, threading, time, zlib
+import math, pathlib, statistics, subprocess, threading, time, zlib
 
 from .bench import bench, begin, end
 from .cluster import Cluster
 from .process import descriptors, memory, taken_by
 
 SHARE = 0.7
-# Less of the peak in the end was too little load: the pieces of work did not say how fast the machine was.
-LEAST = 0.6
+# What was answered, as a share of either peak, is too little below these: the site did not keep up with its load; the first
+# peak was measured at a bad time.
+LEAST = {"before": 0.68, "in the end": 0.6}
 # Seconds of each operation in a round: what is written in one half is deleted in the other.
 HALF = 10
 # Rounds at full load in which the peak is measured, after as many in which what came before is merged.
@@ -50,43 +51,42 @@ def run(binary, folder, options, draw):
               "--seconds", "300", "--keep")
         speed = Speed()
         run_in(cluster, speed, options.minutes * 60 / 5)
-        rates = bearable(cluster, speed)
-        speed.is_that_of_the_peak()
+        peaks = {"before": peak(cluster, speed)}
         samples, passes = Samples(cluster, over), [0]
         scrubs = threading.Thread(target=scrub, args=(cluster, over, passes), daemon=True)
         scrubs.start()
-        began, rounds, costs, shares, breaches = time.monotonic(), [], [], [], []
+        began, rounds, costs, breaches = time.monotonic(), [], [], []
         while time.monotonic() - began < options.minutes * 60:
-            used, share = taken_by(cluster), speed.share()
-            shares.append(share)
-            lines = all_of(cluster, {name: rate * share for name, rate in rates.items()}, breaches)
+            used = taken_by(cluster)
+            lines = all_of(cluster, peaks["before"], breaches)
             used = taken_by(cluster) - used
             speed.take()
             at = time.monotonic() - began
             rounds.append((at, lines))
             costs.append((at, used * 1000 / speed.last / operations(lines)))
             print(f"{at / 60:.1f} min: {told(lines)}; {samples.told()}; {speed.told()}, "
-                  f"load {share:.0%}, an operation {costs[-1][1]:.2f} pieces", flush=True)
+                  f"an operation {costs[-1][1]:.2f} pieces", flush=True)
         span = time.monotonic() - began
         over.set()
         scrubs.join(120)
-        later = bearable(cluster, speed)
-        load = statistics.median(shares[-speed.BACK:]) * statistics.mean(rates[name] * SHARE / later[name] for name in LOADS)
+        peaks["in the end"] = peak(cluster, speed)
+        answered = rates_of([lines for _, lines in rounds])
+        loads = {when: statistics.mean(answered[name] / rates[name] for name in LOADS) for when, rates in peaks.items()}
         drifts, flat = drift(rounds, span), samples.flat(span)
         drifts.append(("pieces of work an operation", *halves(costs, span)))
         purges = sum((pathlib.Path(folder) / f"node-{n}.log").read_text().count("raft log purged") for n in cluster.nodes)
         breaches += [f"{what}: {before:.4g} became {after:.4g}" for what, before, after in drifts if after > before * (1 + DRIFT)]
         breaches += [f"{what}: {before:.4g} became {after:.4g}" for what, before, after in flat
                      if abs(after - before) > FLAT * before]
-        if load < LEAST:
-            breaches.append(f"the load was {load:.0%} of the peak in the end")
+        breaches += [f"the load was {load:.0%} of the peak {when}" for when, load in loads.items() if load < LEAST[when]]
         if not passes[0]:
             breaches.append("no scrub ended")
         if not purges:
             breaches.append("no snapshot was made")
         changes = ", ".join(f"{what} {before:.4g} → {after:.4g}" for what, before, after in drifts + flat)
+        shares = " and ".join(f"{load:.0%} of the peak {when}" for when, load in loads.items())
         return (f"{span / 60:.1f} min, {passes[0]} scrubs, {purges} purges behind snapshots, "
-                f"the load {load:.0%} of the peak in the end; {changes}"), breaches
+                f"the load {shares}; {changes}"), breaches
     finally:
         over.set()
         cluster.stop()
@@ -94,32 +94,35 @@ def run(binary, folder, options, draw):
 
 def run_in(cluster, speed, seconds):
     """Makes a new site a used one: its memory has been touched, its segments come back, and it forgets old answers."""
-    rates, began = bearable(cluster, speed), time.monotonic()
+    rates, began = peak(cluster, speed), time.monotonic()
     while time.monotonic() - began < seconds:
         lines = all_of(cluster, rates)
         speed.take()
         print(f"running in: {told(lines)}; {speed.told()}", flush=True)
 
 
-def bearable(cluster, speed):
-    """Operations a second of each load, [`SHARE`] of what the site bears: not of what it takes in before it must merge that."""
-    peaks = {name: [] for name in LOADS}
-    for number in range(2 * PEAK):
-        lines = all_of(cluster, None)
+def peak(cluster, speed):
+    """Operations a second of each load that the site bears: not what it takes in before it must merge that."""
+    rounds = []
+    for _ in range(2 * PEAK):
+        rounds.append(all_of(cluster, None))
         speed.take()
-        print(f"full load: {told(lines)}; {speed.told()}", flush=True)
-        if number >= PEAK:
-            # One rate for both halves of a load: the slower one's.
-            for name, ops in lines.items():
-                peaks[name].append(min(line["ops_per_second"] for line in ops.values()))
-    return {name: SHARE * statistics.mean(found) for name, found in peaks.items()}
+        print(f"full load: {told(rounds[-1])}; {speed.told()}", flush=True)
+    return rates_of(rounds[PEAK:])
 
 
-def all_of(cluster, rates, breaches=None):
-    """One round of all loads beside each other; lines of the reports, by load and operation."""
+def rates_of(rounds):
+    """One rate for both halves of each load: the slower one's."""
+    return {name: statistics.mean(min(line["ops_per_second"] for line in lines[name].values()) for lines in rounds)
+            for name in LOADS}
+
+
+def all_of(cluster, peaks, breaches=None):
+    """One round of all loads beside each other, at [`SHARE`] of `peaks` or else at full load; lines of the reports, by load
+    and operation."""
     running = {}
     for name, (ops, *words) in LOADS.items():
-        pace = [] if rates is None else ["--rate", str(max(1, int(rates[name])))]
+        pace = [] if peaks is None else ["--rate", str(math.ceil(SHARE * peaks[name]))]
         running[name] = begin(cluster, ops, "--seconds", str(HALF), "--bucket", "benteng-bench", *words, *pace)
     found = {}
     for name, process in running.items():
@@ -138,11 +141,11 @@ class Speed:
     seconds: what is timed between two rounds says little of either."""
 
     TEXT = b"".join(b"%d %d;" % (n, n * n % 9973) for n in range(3_000))
-    # Seconds between two pieces, and how many rounds are looked at together.
-    APART, BACK = 0.2, 3
+    # Seconds between two pieces.
+    APART = 0.2
 
     def __init__(self):
-        self.pieces, self.works, self.ticks = [], [], processors()
+        self.pieces, self.ticks = [], processors()
         threading.Thread(target=self.watch, daemon=True).start()
 
     def watch(self):
@@ -161,14 +164,6 @@ class Speed:
         wanted, stolen, idle = (now - then for now, then in zip(self.ticks, before))
         self.taken, self.busy = stolen / max(1, wanted), wanted / max(1, wanted + idle)
         self.last = statistics.mean(pieces) / (1 - self.taken)
-        self.works.append(self.last)
-
-    def is_that_of_the_peak(self):
-        self.peak = statistics.mean(self.works[-PEAK:])
-
-    def share(self):
-        """Of the speed at which the peak was measured."""
-        return self.peak / statistics.mean(self.works[-self.BACK:])
 
     def told(self):
         return f"the processors were {self.busy:.0%} busy, the host took {self.taken:.0%}, a piece of work {self.last:.2f} ms"
