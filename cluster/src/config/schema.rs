@@ -88,7 +88,7 @@ pub(super) const KEYS: &[Key] = &[
         "direct_io",
         Kind::Flag,
         "true",
-        "Pieces of 1 MiB and more go past the page cache until they are read often. Off: for slow disks whose objects are read soon after they came.",
+        "Pieces of 128 KiB and more do not stay in the page cache until they are read; from 1 MiB on, until that is often. Off: for slow disks whose objects are read soon after they came.",
     ),
     key("site", "name", Kind::Text, "\"benteng\"", "Name of the site for people."),
     key("listen", "s3", Kind::Address, "\"127.0.0.1:7400\"", "S3."),

@@ -72,6 +72,15 @@ pub enum WriteSyncError {
     Sync(Error),
 }
 
+/// What the page cache does with bytes once they are durable. Advice: no read gives other bytes for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cache {
+    /// They may be read soon.
+    Keep,
+    /// They are many, and their memory serves the next write better.
+    Forget,
+}
+
 /// An open file. Calls may overlap; overlapping writes of one range have no order.
 #[expect(clippy::len_without_is_empty, reason = "a length that must be asked for has no cheap emptiness")]
 pub trait File: Send + Sync {
@@ -103,7 +112,12 @@ pub trait File: Send + Sync {
     fn sync_data(&self) -> Fut<Result<()>>;
     /// [`File::write_at`] and then [`File::sync_data`]: a log's every batch. A machine that can make
     /// one request of them spares a wait between the two.
-    fn write_sync(&self, offset: u64, parts: Vec<Bytes>) -> Fut<std::result::Result<(), WriteSyncError>> {
+    fn write_sync(
+        &self,
+        offset: u64,
+        parts: Vec<Bytes>,
+        _cache: Cache,
+    ) -> Fut<std::result::Result<(), WriteSyncError>> {
         let (write, sync) = (self.write_at(offset, parts), self.sync_data());
         Box::pin(async move {
             write.await.map_err(WriteSyncError::Write)?;

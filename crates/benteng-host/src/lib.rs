@@ -43,7 +43,7 @@ use std::sync::Arc;
 
 pub use address::Address;
 pub use buffer::Buffer;
-pub use disk::{Disk, File, Open, Source, Space, WriteSyncError};
+pub use disk::{Cache, Disk, File, Open, Source, Space, WriteSyncError};
 pub use entrance::{Arrival, Entrance};
 pub use error::{Error, Result};
 pub use fate::Fate;

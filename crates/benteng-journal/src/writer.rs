@@ -11,7 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted, planted_one_in};
-use benteng_host::{Mono, WriteSyncError, probe, sleep};
+use benteng_host::{Cache, Mono, WriteSyncError, probe, sleep};
 use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
@@ -197,6 +197,7 @@ impl Writer {
         let start = encoder.offset;
         let (mut records, mut whole) = (0_u64, 0_usize);
         let (mut noted, mut too_large) = (Vec::new(), None);
+        let mut cache = Cache::Keep;
         'batch: for flying in &mut self.work.backlog {
             while let Some(next) = flying.append.records.get(flying.places.len()) {
                 let (record, body) = (&next.record, next.stored());
@@ -212,6 +213,9 @@ impl Writer {
                 if let Some(what) = self.sticky.carry(record.kind) {
                     noted.push((record.kind, record.tag.clone(), carried(what, &record.body)));
                 }
+                if is_bulk(&record.body) {
+                    cache = Cache::Forget;
+                }
                 records += 1;
             }
             flying.end = Position { segment: self.active.number, offset: encoder.offset };
@@ -220,7 +224,7 @@ impl Writer {
         let (parts, next) = encoder.finish();
         if records > 0 {
             self.active.history += records;
-            self.write(parts, next).await;
+            self.write(parts, next, cache).await;
             self.stats.wrote(next.0 - start, records);
             noted.into_iter().for_each(|(kind, tag, body)| self.sticky.note(kind, tag, body));
             self.complete_claimed(claim);
@@ -253,14 +257,14 @@ impl Writer {
     }
 
     /// Writes behind the last record and syncs; `next` is where the records end.
-    async fn write(&mut self, mut parts: Vec<Bytes>, next: (u64, u64)) {
+    async fn write(&mut self, mut parts: Vec<Bytes>, next: (u64, u64), cache: Cache) {
         parts.extend(rest_of_block(self.active.next.0..next.0, self.active.limit));
         let mut wait = STALL_MIN;
         // The very same bytes at the same place until there is room: another batch under
         // the same record numbers would put two plaintexts under one nonce (K1).
         let mut began = self.ground.host.clock.now();
         loop {
-            match self.write_and_sync(parts.clone()).await {
+            match self.write_and_sync(parts.clone(), cache).await {
                 Ok(()) => break,
                 Err(WriteSyncError::Write(e)) if e.is_full() => self.stall(&mut wait).await,
                 Err(WriteSyncError::Write(e) | WriteSyncError::Sync(e)) => {
@@ -278,13 +282,13 @@ impl Writer {
     }
 
     /// One batch to the disk.
-    async fn write_and_sync(&self, parts: Vec<Bytes>) -> Result<(), WriteSyncError> {
+    async fn write_and_sync(&self, parts: Vec<Bytes>, cache: Cache) -> Result<(), WriteSyncError> {
         let (file, at) = (&self.active.file, self.active.next.0);
         let early = planted(Bug::LateJoinersAcknowledged) && file.sync_data().await.is_ok();
         if early || planted(Bug::FsyncSkipped) || planted_one_in(Bug::FsyncSkippedOneInTen, 10) {
             return file.write_at(at, parts).await.map_err(WriteSyncError::Write);
         }
-        match file.write_sync(at, parts).await {
+        match file.write_sync(at, parts, cache).await {
             Err(WriteSyncError::Sync(_)) if planted(Bug::FailedSyncRetried) => {
                 file.sync_data().await.map_err(WriteSyncError::Sync)
             }
@@ -316,7 +320,7 @@ impl Writer {
         let mut encoder = self.active.encoder(claim);
         encoder.push(own::CLAIM, 0, &[], &Stored::Empty);
         let (parts, next) = encoder.finish();
-        self.write(parts, next).await;
+        self.write(parts, next, Cache::Keep).await;
         self.stats.wrote(next.0 - claim.offset, 0);
         self.stats.claimed();
         // The claim itself needs none: losing it loses nothing.
@@ -406,6 +410,12 @@ impl Writer {
             let _ = done.send(());
         }
     }
+}
+
+/// Whether a body is not worth its room in the page cache: a chunk that is not small. A log's entries are sealed here, and
+/// its followers may soon ask for them (decision 0071).
+fn is_bulk(body: &Body) -> bool {
+    matches!(body, Body::Raw(_)) && body.len() > SMALL_BYTES_MAX
 }
 
 /// Zeros behind a small batch that begins a block. To write only a part of it, the system would first have to read the

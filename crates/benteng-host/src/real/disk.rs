@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use nix::errno::Errno;
-use nix::fcntl::{FallocateFlags, fallocate};
+use nix::fcntl::{FallocateFlags, PosixFadviseAdvice, fallocate, posix_fadvise};
 use nix::sys::statvfs::statvfs;
 use rustix::buffer::spare_capacity;
 use rustix::io::{ReadWriteFlags, pread, preadv2, pwritev};
@@ -21,7 +21,7 @@ use rustix::io::{ReadWriteFlags, pread, preadv2, pwritev};
 pub(super) use self::direct::Direct;
 use self::direct::LARGE;
 use super::pool::{Pace, Pool};
-use crate::{Buffer, Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
+use crate::{Buffer, Cache, Disk, Error, File, Fut, Open, Result, Space, WriteSyncError};
 
 /// Threads: one that only reads and writes, three that also wait for the device.
 const THREADS: usize = 4;
@@ -70,7 +70,7 @@ impl RealDisk {
     }
 
     /// As [`RealDisk::new`], but pieces of 1 MiB and more go past the page cache when they are written and synced
-    /// in one, and when they are read, unless that is often.
+    /// in one, and when they are read, unless that is often. Only this disk heeds [`Cache::Forget`].
     pub fn direct() -> RealDisk {
         RealDisk::with(Uncached::LargePieces)
     }
@@ -303,9 +303,16 @@ impl File for RealFile {
         self.run("fsync", Pace::Slow, fs::File::sync_data)
     }
 
-    fn write_sync(&self, offset: u64, parts: Vec<Bytes>) -> Fut<std::result::Result<(), WriteSyncError>> {
+    fn write_sync(
+        &self,
+        offset: u64,
+        parts: Vec<Bytes>,
+        cache: Cache,
+    ) -> Fut<std::result::Result<(), WriteSyncError>> {
         let (pool, path, file) = (self.pool.clone(), self.path.clone(), self.inner.clone());
         let direct = self.direct_for(&parts);
+        let forgets =
+            cache == Cache::Forget && self.bypass.uncached == Uncached::LargePieces && direct.is_none();
         Box::pin(async move {
             // The outer error is the write's, the inner one the sync's.
             let both = move || {
@@ -313,7 +320,11 @@ impl File for RealFile {
                     Some(direct) => direct.write_at(&file, offset, &parts)?,
                     None => write_at(&file, offset, &parts)?,
                 }
-                Ok(file.sync_data())
+                let synced = file.sync_data();
+                if forgets && synced.is_ok() {
+                    forget(&file, offset, parts.iter().map(Bytes::len).sum());
+                }
+                Ok(synced)
             };
             let done = pool.queue().run(Pace::Slow, both).await;
             let failed = |op, e| Error::new(op, path.display(), e);
@@ -323,6 +334,16 @@ impl File for RealFile {
                 Err(e) => Err(WriteSyncError::Write(failed("write", e))),
             }
         })
+    }
+}
+
+/// Frees the pages that lie wholly in these bytes: the last one, which the next write fills up, stays (decision 0071).
+/// Source: posix_fadvise(2), `POSIX_FADV_DONTNEED`.
+fn forget(file: &fs::File, offset: u64, n: usize) {
+    // A length of zero would mean the rest of the file.
+    if let (Ok(offset), Ok(n @ 1..)) = (i64::try_from(offset), i64::try_from(n)) {
+        // Advice only: the bytes are durable, whatever becomes of it.
+        let _ = posix_fadvise(file, offset, n, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
     }
 }
 

@@ -1,5 +1,7 @@
 //! The writer gives segments up: durably, before their files go (J5).
 
+use benteng_host::Cache;
+
 use super::Writer;
 use crate::base::encode_release;
 use crate::begin::Ground;
@@ -97,7 +99,7 @@ impl Writer {
         let mut encoder = self.active.encoder(claim);
         encoder.push(own::RELEASE, 0, &[], &Stored::Seal(&encode_release(numbers)));
         let (parts, next) = encoder.finish();
-        self.write(parts, next).await;
+        self.write(parts, next, Cache::Keep).await;
         self.stats.wrote(next.0 - claim.offset, 0);
         self.complete_claimed(claim);
         self.write_claim().await;

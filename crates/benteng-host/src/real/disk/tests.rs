@@ -63,7 +63,6 @@ async fn a_file_outlives_its_disk() {
 
 #[tokio::test]
 async fn i4_a_read_is_whole_whatever_the_page_cache_has_of_it() {
-    use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
     let dir = temp();
     let path = dir.path().join("f");
     let file = RealDisk::new().open(&path, Open::CreateNew).await.expect("creates");
@@ -87,6 +86,26 @@ fn temp_on_a_device() -> tempfile::TempDir {
     tempfile::tempdir_in(test.parent().expect("lies somewhere")).expect("can be written")
 }
 
+/// Bytes that this thread had the device read, in words: proc_pid_io(5).
+fn fetched() -> Option<String> {
+    let counts = fs::read_to_string("/proc/thread-self/io").expect("is counted");
+    counts.lines().find(|line| line.starts_with("read_bytes")).map(str::to_owned)
+}
+
+#[tokio::test]
+async fn what_is_to_be_forgotten_is_read_from_the_device() {
+    let dir = temp_on_a_device();
+    let path = dir.path().join("f");
+    let file = RealDisk::direct().open(&path, Open::CreateNew).await.expect("creates");
+    let bytes: Bytes = (1..=251).cycle().take(LARGE / 4 + 100).collect();
+    for at in [0, bytes.len() as u64] {
+        file.write_sync(at, vec![bytes.clone()], Cache::Forget).await.expect("writes");
+    }
+    let before = fetched();
+    assert!(fs::read(&path).expect("reads") == bytes.repeat(2));
+    assert_ne!(fetched(), before, "the page cache had all of it");
+}
+
 #[tokio::test]
 async fn large_pieces_follow_a_renamed_file_and_stay_out_of_the_page_cache() {
     let (dir, disk) = (temp_on_a_device(), RealDisk::direct());
@@ -94,25 +113,20 @@ async fn large_pieces_follow_a_renamed_file_and_stay_out_of_the_page_cache() {
     let file = disk.open(&old, Open::CreateNew).await.expect("creates");
     disk.rename(&old, &new).await.expect("renames");
     let bytes = Bytes::from(vec![7; LARGE]);
-    file.write_sync(100, vec![bytes.clone()]).await.expect("writes");
+    file.write_sync(100, vec![bytes.clone()], Cache::Keep).await.expect("writes");
     assert!(file.read_at(100, LARGE).await.expect("reads") == bytes);
-    // Bytes that this thread had the device read: proc_pid_io(5).
-    let fetched = || {
-        let counts = fs::read_to_string("/proc/thread-self/io").expect("is counted");
-        counts.lines().find(|line| line.starts_with("read_bytes")).map(str::to_owned)
-    };
     let before = fetched();
     assert!(fs::read(&new).expect("reads")[100..] == bytes);
     assert_ne!(fetched(), before, "the page cache had all of it");
 
     let reader = disk.open(&new, Open::Read).await.expect("opens");
-    reader.write_sync(0, vec![bytes]).await.expect_err("it is for reading");
+    reader.write_sync(0, vec![bytes], Cache::Keep).await.expect_err("it is for reading");
 }
 
 #[tokio::test]
 async fn j6_a_device_that_knows_no_direct_io_still_says_that_it_is_full() {
     let file = RealDisk::direct().open(Path::new("/dev/full"), Open::Write).await.expect("opens");
-    let refused = file.write_sync(0, vec![vec![7; LARGE].into()]).await;
+    let refused = file.write_sync(0, vec![vec![7; LARGE].into()], Cache::Keep).await;
     assert!(matches!(refused, Err(WriteSyncError::Write(e)) if e.is_full()));
 }
 
@@ -132,7 +146,8 @@ async fn i4_who_reads_ahead_of_a_large_write_leaves_nothing_stale() {
     };
     for (at, fill) in (0..).step_by(LEN).zip(1..=64) {
         let bytes = Bytes::from(vec![fill; LEN]);
-        let (written, _) = tokio::join!(file.write_sync(at, vec![bytes.clone()]), in_small_pieces(at));
+        let (written, _) =
+            tokio::join!(file.write_sync(at, vec![bytes.clone()], Cache::Keep), in_small_pieces(at));
         written.expect("writes");
         assert!(in_small_pieces(at).await == bytes, "write {fill}");
     }
