@@ -1,13 +1,13 @@
 """Buckets of 2,000, 20,000 and 200,000 objects are listed page by page, with a delimiter too: a page of a large bucket
 costs what one of a small bucket costs.
 
-It is held against two: the same site's smallest bucket minutes before, which also shows merges that slow the whole machine,
-and the machine's own changes of speed; and a small site that is asked in turn, which shows the bucket's part alone.
+It is held against a small site that is asked in turn, since a virtual machine's speed may halve within a minute. The site whose
+turn it is not stands still, so merges that slow the whole machine count against the site that makes them, and against no other.
 
 Then all but the last 2,000 objects are deleted. With nothing more written, the first page must come to cost what it does there.
 """
 
-import contextlib, re, statistics, time, urllib.parse
+import contextlib, os, re, signal, statistics, time, urllib.parse
 
 from .bench import bench
 from .process import cpu
@@ -15,7 +15,7 @@ from .s3 import S3
 from .site import Site
 
 SIZES = (2_000, 20_000, 200_000)
-# Of a page's time and CPU in a bucket, to each of the two.
+# Of a page's time and CPU in a bucket, to those on the small site.
 GROWTH_MAX = 1.5
 # Each listing is repeated until so many pages were looked at and so many seconds were spent on it: the kernel counts a
 # process's time in steps of 10 ms, and 60 small pages take five of them.
@@ -37,7 +37,7 @@ WAYS = {
 
 
 def run(binary, folder, options, draw):
-    breaches, first, told = [], {}, {way: [] for way in WAYS}
+    breaches, told = [], {way: [] for way in WAYS}
     with site_in(binary, folder / "small") as small, site_in(binary, folder / "large") as large:
         fill(small, SIZES[0])
         for size in [n for n in SIZES if n <= options.objects]:
@@ -51,10 +51,9 @@ def run(binary, folder, options, draw):
             for way in WAYS:
                 costs = {"time": [one.time_ms() for one in fresh[way]], "CPU": [one.cpu_ms() for one in rested[way]]}
                 for what, (base, cost) in costs.items():
-                    before = first.setdefault((way, what), cost)
-                    line = f"{size} objects, {way}: {what} of a page {cost:.2f} ms, at first {before:.2f}, on the small site {base:.2f}"
+                    line = f"{size} objects, {way}: {what} of a page {cost:.2f} ms, on the small site {base:.2f}"
                     print(line, flush=True)
-                    if cost > min(before, base) * GROWTH_MAX:
+                    if cost > base * GROWTH_MAX:
                         breaches.append(line)
                 told[way].append(f"{size} " + " and ".join(f"{cost / base:.2f}" for base, cost in costs.values()))
                 if way.startswith("flat") and fresh[way][1].found != size:
@@ -115,11 +114,24 @@ def after_deletes(small, large, size):
                     f"on the small site {base:.2f}"), healed
 
 
-def in_turn(*listings):
-    while not all(listing.is_enough() for listing in listings):
-        for listing in listings:
-            listing.turn()
-    return listings
+def in_turn(one, other):
+    while not (one.is_enough() and other.is_enough()):
+        for asked, waiting in ((one, other), (other, one)):
+            with standing_still(waiting.site):
+                asked.turn()
+    return one, other
+
+
+@contextlib.contextmanager
+def standing_still(site):
+    """For a turn: far less than an election's time-out."""
+    try:
+        for pid in pids(site):
+            os.kill(pid, signal.SIGSTOP)
+        yield
+    finally:
+        for pid in pids(site):
+            os.kill(pid, signal.SIGCONT)
 
 
 class Listing:
@@ -179,4 +191,8 @@ def cpu_in_a_second(site):
 
 
 def taken_by(site):
-    return sum(cpu(int(site.env[f"BENTENG_NODE_{node}_PID"])) for node in site.nodes)
+    return sum(map(cpu, pids(site)))
+
+
+def pids(site):
+    return [int(site.env[f"BENTENG_NODE_{node}_PID"]) for node in site.nodes]
