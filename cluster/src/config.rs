@@ -139,6 +139,7 @@ impl LimitsSection {
 pub(crate) struct ObjectsSection {
     pub(crate) inline_kib: u32,
     pub(crate) removal_delay_hours: u32,
+    pub(crate) index_after_hours: u32,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

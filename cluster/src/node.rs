@@ -253,6 +253,7 @@ fn core_options(
         inline: usize::try_from(config.objects.inline_kib).unwrap_or(0) << 10,
         rates: rates(config),
         scrub: Duration::from_secs(u64::from(config.scrub.period_days) * 24 * 3600),
+        index_after: Duration::from_hours(config.objects.index_after_hours.into()),
         ..Limits::default()
     };
     options
@@ -305,6 +306,7 @@ async fn form(core: &Core, formation: &Formation, config: &Config, root: &RootKe
         ca: formation.ca_bytes()?.into(),
         node_name: config.node.name.clone(),
         zone: config.node.zone.clone(),
+        indexed: true,
     };
     match core.init_site(site, root).await {
         Err(error @ (Error::Unavailable { .. } | Error::Unknown { .. })) if had_history => {

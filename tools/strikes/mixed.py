@@ -2,6 +2,7 @@
 
 import json, signal, subprocess, time, urllib.error, urllib.request
 
+from . import folders
 from .cluster import Cluster
 from .load import Load
 from .replicas import alike
@@ -114,10 +115,12 @@ def run(binary, folder, options, draw):
                   f"killed; {load.acknowledged} writes acknowledged, {load.read} reads, {len(found)} breaches", flush=True)
             load.start()
         time.sleep(TURN)
+        cluster.binary = binary
+        breaches += folders.index(cluster)
+        cluster.wait("the site is whole", WHOLE_MAX, cluster.whole)
         load.stop()
         breaches += load.verdict()
         # Both releases have applied the same commands.
-        cluster.binary = binary
         breaches += alike(cluster)
         return (f"{len(steps)} restarts with another release under load, {load.acknowledged} writes acknowledged, "
                 f"{load.read} reads through nodes of both, longest wait for a write {paused:.1f} s"), breaches

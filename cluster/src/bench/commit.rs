@@ -206,6 +206,7 @@ fn form(members: &[Member], addresses: &BTreeMap<NodeId, String>) -> Result<Buck
     let forming = async move {
         group.initialize(&addresses[&NodeId(1)]).await?;
         group.propose(init_site(), None).await?;
+        group.propose(Command::IndexFolders { objects: 1 }, None).await?;
         let voters: BTreeSet<NodeId> = addresses.keys().copied().collect();
         group.set_members(voters, BTreeSet::new(), &addresses).await?;
         let (name, owner) = ("bench".to_owned(), "bench".to_owned());

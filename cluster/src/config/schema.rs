@@ -233,6 +233,13 @@ pub(super) const KEYS: &[Key] = &[
         "How long removed bytes are kept once nothing reads them, hours.",
     ),
     key(
+        "objects",
+        "index_after_hours",
+        Kind::Number(0, 24 * 365),
+        "24",
+        "At a site that was formed without an index of folders: hours from the upgrade of the last node until it is built.\nFrom then on no node can go back to a release without it. The leader's value counts.",
+    ),
+    key(
         "repair",
         "rate_mib",
         Kind::Number(1, 1 << 20),

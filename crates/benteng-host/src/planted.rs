@@ -260,6 +260,11 @@ bugs! {
     VoidedReaderServed = "O5",
     /// Chunks are taken below the reserve.
     ReserveIgnored = "O6",
+    // The index of folders.
+    /// A folder is still listed when its last object has gone.
+    EmptyFolderStays = "I2",
+    /// While the index is built, it misses what changes where it has been already.
+    IndexedAndForgotten = "I2",
     // Tables of the lake.
     /// A commit is not held against the version that it was made for.
     CommitUncompared = "L1",

@@ -2,6 +2,7 @@
 //! client could make panic (C5). Every replica runs it on every entry, in order.
 
 mod files; // the fence around files of the lake
+mod folders; // the index of folders
 mod hot; // rows that stand in no file yet
 mod identity; // users and access keys
 mod lake; // namespaces, tables, views
@@ -13,6 +14,7 @@ mod upload; // multipart uploads
 
 pub use files::FILES_MAX;
 pub(crate) use files::location_of;
+pub use folders::INDEXED_MAX;
 pub use hot::{HOT_BATCHES_MAX, hot_key, is_hot};
 pub use lake::{CHANGES_MAX, HISTORY_MAX, LEVEL, shown};
 pub use object::is_bucket_name;
@@ -44,6 +46,7 @@ const SECOND: i64 = 1_000_000;
 struct Now {
     seq: StateSeq,
     at: SiteTime,
+    folders: FolderIndex,
 }
 
 /// A rejection leaves no trace, so the rules return early with one; a broken state is another thing.
@@ -103,7 +106,7 @@ pub fn apply(tx: &mut Tx<'_>, envelope: &Envelope) -> Result<Outcome> {
     clock.seq = StateSeq(clock.seq.0 + 1);
     clock.now = clock.now.max(envelope.stamp);
     tx.put(key::clock(), &clock);
-    let now = Now { seq: clock.seq, at: clock.now };
+    let now = Now { seq: clock.seq, at: clock.now, folders: clock.folders };
 
     let outcome = match admit(tx, envelope, now).and_then(|()| dispatch(tx, envelope, now)) {
         Ok(answer) => Ok(answer),
@@ -207,6 +210,7 @@ fn dispatch(tx: &mut Tx<'_>, envelope: &Envelope, now: Now) -> Step<Answer> {
         Command::BeginJob { job, row } => files::begin_job(tx, *job, row, now),
         Command::EndJob { job } => files::end_job(tx, *job),
         Command::SpareFiles(spared) => files::spare(tx, spared),
+        Command::IndexFolders { objects } => folders::index(tx, *objects),
     }
 }
 

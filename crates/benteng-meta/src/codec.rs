@@ -12,8 +12,13 @@ use crate::{Error, Result};
 pub trait Versioned: Serialize + DeserializeOwned {
     /// For error messages.
     const WHAT: &'static str;
-    /// The version this code writes.
+    /// The newest version that this code writes.
     const VERSION: u8 = 1;
+
+    /// The version that this value is written in: an earlier one, while it holds nothing that older releases lack.
+    fn version(&self) -> u8 {
+        Self::VERSION
+    }
 
     /// Reads the body of an earlier version, all of it ([`whole`]); `None`: it is not known (any more).
     fn older(_version: u8, _body: &[u8]) -> Option<std::result::Result<Self, String>> {
@@ -26,11 +31,11 @@ pub fn encoded_len(value: &impl Serialize) -> usize {
     postcard::serialize_with_flavor(value, Size::default()).unwrap_or(0)
 }
 
-/// Encodes `value` in the current version.
+/// Encodes `value` in [its version](Versioned::version).
 pub fn encode<T: Versioned>(value: &T) -> Bytes {
     // Measured first: a vector that grows is copied again and again. It is room alone, and may be wrong.
     let mut out = Vec::with_capacity(1 + encoded_len(value));
-    out.push(T::VERSION);
+    out.push(value.version());
     // postcard fails only where a type refuses to serialize or a buffer is full: ours do neither.
     postcard::to_extend(value, out)
         .map(Bytes::from)

@@ -449,4 +449,9 @@ pub enum Command {
         /// Verifier of the new one.
         scram: Scram,
     },
+    /// Takes the next objects of the site into the index of folders, which is kept from the first of these on.
+    IndexFolders {
+        /// How many, 1000 at most; if fewer are left, the index is whole.
+        objects: u16,
+    },
 }

@@ -34,7 +34,7 @@ pub fn answer(bytes: &[u8]) {
 
 /// A row of the state: the first byte says which.
 pub fn row(bytes: &[u8]) {
-    const READERS: [fn(&[u8]); 28] = [
+    const READERS: [fn(&[u8]); 30] = [
         versioned::<SiteRow>,
         versioned::<ClockRow>,
         versioned::<NodeRow>,
@@ -63,6 +63,8 @@ pub fn row(bytes: &[u8]) {
         versioned::<CondemnedRow>,
         versioned::<WriteJobRow>,
         versioned::<HoldRow>,
+        versioned::<IndexedRow>,
+        versioned::<TallyRow>,
     ];
     let Some((which, row)) = bytes.split_first() else { return };
     match READERS.get(usize::from(*which)) {

@@ -27,6 +27,8 @@ pub enum Table {
     Kek = 0x08,
     /// `()` -> when a placement changed last.
     PlacementsChanged = 0x09,
+    /// `()` -> how far the index of folders has come, while it is built.
+    Indexed = 0x0a,
     /// bucket name -> bucket.
     Bucket = 0x10,
     /// bucket id -> counters.
@@ -49,6 +51,10 @@ pub enum Table {
     DeadPart = 0x19,
     /// placement group, chunk -> copies that are missing.
     Repair = 0x1a,
+    /// bucket id, depth, folder -> `()`: it holds something.
+    Folder = 0x1b,
+    /// bucket id, folder -> what lies directly in it.
+    Tally = 0x1c,
     /// user name -> user.
     User = 0x20,
     /// access key id -> access key.
@@ -173,6 +179,25 @@ pub fn object(bucket: BucketId, key: &[u8]) -> Bytes {
 
 /// Length of what stands before the object's key in [`object`].
 pub const OBJECT_PREFIX: usize = 17;
+
+/// A folder among all of its depth, which sort as S3 lists them; or where those from `name` on begin.
+pub fn folder(bucket: BucketId, depth: usize, name: &[u8]) -> Bytes {
+    let depth = u8::try_from(depth).unwrap_or(u8::MAX);
+    Build::table(Table::Folder).raw(bucket.0.as_bytes()).raw(&[depth]).raw(name).end()
+}
+
+/// Length of what stands before the folder's name in [`folder`].
+pub const FOLDER_PREFIX: usize = 18;
+
+/// What lies directly in a folder.
+pub fn tally(bucket: BucketId, folder: &str) -> Bytes {
+    Build::table(Table::Tally).raw(bucket.0.as_bytes()).raw(folder.as_bytes()).end()
+}
+
+/// The only row of [`Table::Indexed`].
+pub fn indexed() -> Bytes {
+    table(Table::Indexed)
+}
 
 /// A blob.
 pub fn blob(blob: BlobId) -> Bytes {
@@ -334,7 +359,7 @@ pub fn condemned(bucket: BucketId, key: &str) -> Bytes {
     Build::table(Table::Condemned).raw(bucket.0.as_bytes()).raw(key.as_bytes()).end()
 }
 
-/// Splits a key of [`location`] or [`condemned`] into its bucket and the name in it.
+/// Splits a key of [`object`], [`location`] or [`condemned`] into its bucket and the name in it.
 pub fn split_in_bucket(row_key: &[u8]) -> Option<(BucketId, &str)> {
     let (bucket, name) = row_key.get(1..)?.split_first_chunk::<16>()?;
     Some((BucketId(uuid::Uuid::from_bytes(*bucket)), std::str::from_utf8(name).ok()?))

@@ -1,6 +1,10 @@
 //! Read-only questions to a view of the state. Each costs what its answer holds, not what the table holds.
 
-use benteng_host::{KvView, Step, Visit, prefix_end};
+mod listing; // pages of a bucket's objects
+
+pub use listing::{After, Listed, list_objects};
+
+use benteng_host::{KvView, Visit, prefix_end};
 use bytes::Bytes;
 
 use crate::codec::{self, Versioned};
@@ -151,91 +155,6 @@ pub fn names_attempt(view: &dyn KvView, blob: BlobId, number: PartNumber, attemp
     }
     let single = |row: BlobRow| matches!(row.body, Body::Single(part) if part.attempt == attempt);
     Ok(self::blob(view, blob)?.is_some_and(single))
-}
-
-/// One line of a listing.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Listed<T> {
-    /// A row of its own.
-    Row(String, T),
-    /// All keys that share this prefix, up to and including the delimiter.
-    Common(String),
-}
-
-impl<T> Listed<T> {
-    /// The key or the common prefix: what the next page starts after.
-    pub fn name(&self) -> &str {
-        match self {
-            Listed::Row(key, _) => key,
-            Listed::Common(prefix) => prefix,
-        }
-    }
-}
-
-/// Where a listing goes on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum After<'a> {
-    /// At the beginning.
-    Start,
-    /// After this key; keys of a group that this key lies in still form the group.
-    Key(&'a str),
-    /// After this line of an earlier page: a common prefix is passed as a whole.
-    Line(&'a str),
-}
-
-/// A page of a bucket's objects in byte order of their keys.
-///
-/// `delimiter` folds keys into common prefixes; each costs one seek, whatever it holds.
-/// Returns at most `limit` lines and whether more follow.
-pub fn list_objects(
-    view: &dyn KvView,
-    bucket: BucketId,
-    prefix: &str,
-    delimiter: &str,
-    after: After<'_>,
-    limit: usize,
-) -> Result<(Vec<Listed<ObjectRow>>, bool)> {
-    let whole = key::object(bucket, prefix.as_bytes());
-    let row_key = |key: &str| key::object(bucket, key.as_bytes());
-    let behind = |common: &str| prefix_end(&row_key(common));
-    let from = match after {
-        After::Start => whole.to_vec(),
-        After::Line(line) if common_prefix(line, prefix, delimiter) == Some(line) => behind(line),
-        After::Key(key) | After::Line(key) => [&row_key(key)[..], &[0]].concat(),
-    }
-    .max(whole.to_vec());
-    let mut lines: Vec<Listed<ObjectRow>> = Vec::new();
-    let mut take = |found: &[u8], value: &[u8]| -> Result<Step> {
-        let key = std::str::from_utf8(found.get(key::OBJECT_PREFIX..).unwrap_or_default())
-            .map_err(|_| Error::Decode { what: ObjectRow::WHAT, why: "its key is not UTF-8".into() })?;
-        let (line, step) = match common_prefix(key, prefix, delimiter) {
-            Some(common) => (Listed::Common(common.to_owned()), Step::Seek(behind(common))),
-            None => (Listed::Row(key.to_owned(), codec::decode(value)?), Step::Next),
-        };
-        lines.push(line);
-        // One line more than a page tells whether more follow.
-        Ok(if lines.len() > limit { Step::Stop } else { step })
-    };
-    let mut failed: Option<Error> = None;
-    view.skip_scan(&from, &prefix_end(&whole), &mut |key, value| {
-        take(key, value).unwrap_or_else(|e| {
-            failed = Some(e);
-            Step::Stop
-        })
-    })?;
-    if let Some(e) = failed {
-        return Err(e);
-    }
-    let more = lines.len() > limit;
-    lines.truncate(limit);
-    Ok((lines, more))
-}
-
-/// The group that `key` lies in: the first delimiter behind the prefix ends it. A key may end in the
-/// delimiter without being in one (prefix `/`, delimiter `//`, key `//`).
-fn common_prefix<'a>(key: &'a str, prefix: &str, delimiter: &str) -> Option<&'a str> {
-    let rest = key.strip_prefix(prefix).filter(|_| !delimiter.is_empty())?;
-    key.get(..prefix.len() + rest.find(delimiter)? + delimiter.len())
 }
 
 /// Uploads under way in a bucket, by key then id, whose key starts with `prefix`, after `after`.
@@ -440,6 +359,3 @@ pub fn state_hash(view: &dyn KvView) -> Result<u64> {
     })?;
     Ok(hash)
 }
-
-#[cfg(test)]
-mod tests;

@@ -31,7 +31,9 @@ fn rows_are_written_as_ever_and_every_kept_one_is_read() {
         again::<SiteRow>(b)
     });
     hold("row", 1, &samples::rows(), &|name, bytes| match name {
-        "clock" => again::<ClockRow>(bytes),
+        "clock" | "clock_indexing" | "clock_indexed" => again::<ClockRow>(bytes),
+        "indexed" => again::<IndexedRow>(bytes),
+        "tally" => again::<TallyRow>(bytes),
         "node" => again::<NodeRow>(bytes),
         "placement" => again::<PlacementRow>(bytes),
         "gateway" => again::<GatewayRow>(bytes),
@@ -85,6 +87,9 @@ fn keys_of_every_table_are_written_as_ever() {
         ("bucket", key::bucket("arsip")),
         ("usage", key::usage(bucket)),
         ("object", key::object(bucket, "a/ü".as_bytes())),
+        ("folder", key::folder(bucket, 2, "a/ü/".as_bytes())),
+        ("tally", key::tally(bucket, "a/ü/")),
+        ("indexed", key::indexed()),
         ("blob", key::blob(id(0xb1))),
         ("part", key::part(id(0xb1), Some(PartNumber(10_000)))),
         ("upload", key::upload(bucket, b"a/b", id(0xb2))),

@@ -53,6 +53,10 @@ pub struct Limits {
     pub scrub: Duration,
     /// Above this share of the disk, in percent, the dead are removed without delay (O5).
     pub removal_hurry_percent: u64,
+    /// At a site without an index of folders: how long all members know it before it is built (decision 0072).
+    pub index_after: Duration,
+    /// Objects that one command takes into it.
+    pub index_objects: u16,
 }
 
 /// Bytes per second, a MiB at least.
@@ -83,6 +87,7 @@ impl Limits {
         self.read_bytes = self.read_bytes.clamp(chunk, 1 << 30);
         self.workers = self.workers.clamp(1, 1024);
         self.orphans = self.orphans.max(1);
+        self.index_objects = self.index_objects.max(1);
         self
     }
 }
@@ -113,6 +118,8 @@ impl Default for Limits {
             orphans: 10_000,
             scrub: Duration::from_secs(14 * 24 * 3600),
             removal_hurry_percent: 85,
+            index_after: Duration::from_secs(24 * 3600),
+            index_objects: benteng_meta::apply::INDEXED_MAX,
         }
     }
 }

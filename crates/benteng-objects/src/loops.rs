@@ -12,6 +12,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use crate::core::Core;
+use crate::folders::Indexing;
 use crate::peers::PeerBook;
 use crate::removal::Removal;
 use crate::repair::Repair;
@@ -122,6 +123,14 @@ async fn supervise(core: Arc<Core>, rpc: Arc<Rpc>, book: PeerBook, own: Own, dir
     running.push(spawn(
         "gauges",
         looping(&core, "gauges", 20 * idle, |core| async move { gauges::set(&core).map(|()| Next::Later) }),
+    ));
+    let indexing = Arc::new(Indexing::default());
+    running.push(spawn(
+        "folders",
+        looping(&core, "folders", 4 * idle, move |core| {
+            let indexing = indexing.clone();
+            async move { indexing.round(&core).await.map(Next::from) }
+        }),
     ));
     running.push(spawn("room", Box::pin(room::run(core.clone(), dir))));
     running.push(spawn("scrub", Box::pin(scrub::run(core.clone()))));

@@ -129,6 +129,8 @@ pub struct NewSite {
     pub node_name: String,
     /// Failure domain of the first node.
     pub zone: String,
+    /// Whether it has an index of folders from the start. If not, it is like one that an older release has formed.
+    pub indexed: bool,
 }
 
 /// A running node.
@@ -274,9 +276,16 @@ impl Node {
         };
         let kek = self.core.keys.new_kek(KekVersion(1), &*self.core.host.random);
         match self.core.group.propose(Command::InitSite { site: row, kek, node }, None).await {
-            Ok(_) | Err(benteng_consensus::Error::Rejected(Rejection::Site { formed: true })) => Ok(()),
-            Err(e) => Err(e.into()),
+            Ok(_) | Err(benteng_consensus::Error::Rejected(Rejection::Site { formed: true })) => {}
+            Err(e) => return Err(e.into()),
         }
+        let index = Command::IndexFolders { objects: self.core.limits.index_objects };
+        if site.indexed
+            && let Err(error) = self.core.group.propose(index, None).await
+        {
+            tracing::warn!(%error, "the site is formed; its index of folders may come as late as after an upgrade");
+        }
+        Ok(())
     }
 
     /// This node.

@@ -58,6 +58,8 @@ pub(crate) struct Plan {
     pub(crate) backlog_bytes: usize,
     /// Bytes of bodies that a gateway lets in.
     pub(crate) write_bytes: usize,
+    /// When the index of folders is built, an object a command; `None`: the site is formed with one.
+    pub(crate) index_after: Option<Duration>,
 }
 
 /// What becomes of the site's nodes beside their faults.
@@ -138,6 +140,7 @@ impl Plan {
             floor_void: Duration::from_secs(600),
             backlog_bytes: 64 << 20,
             write_bytes: 64 << 20,
+            index_after: rng.random_bool(0.5).then(|| work.mul_f64(rng.random_range(0.0..0.2))),
         }
     }
 
@@ -170,6 +173,7 @@ impl Plan {
             floor_void: Duration::from_secs(600),
             backlog_bytes: 64 << 20,
             write_bytes: 64 << 20,
+            index_after: None,
         }
     }
 }

@@ -27,6 +27,7 @@ pub const PROBES: &[&str] = &[
     "client_answered",
     "copies_replaced",
     "floor_voided",
+    "folders_partly_indexed",
     "full_leader_hands_over",
     "healed_in_vain",
     "hedge_won",

@@ -6,6 +6,7 @@ mod clocks; // C4: site time among clocks that are wrong
 mod commands; // C: what comes twice, late, past its deadline
 mod crowds; // I7: more at once than the links carry
 mod device; // I4: what rots beneath the page cache, and sectors that cannot be read
+mod folders; // I2: the index of folders follows the objects
 mod honest; // I: copies, conditions, damage; K: nonces
 mod journal; // J: torn tails, damage, failed syncs, recycling
 mod lake; // L: commits of tables, and files that go
@@ -77,6 +78,7 @@ pub fn all() -> Vec<Scenario> {
         commands::ALL,
         clocks::ALL,
         objects::ALL,
+        folders::ALL,
         honest::ALL,
         members::ALL,
         replicas::ALL,

@@ -274,13 +274,15 @@ async fn boot(
         settles: Duration::from_secs(5),
         ..StoreOptions::default()
     };
-    let Plan { scrub, floor_void, backlog_bytes, write_bytes, .. } = shared.plan;
+    let Plan { scrub, floor_void, backlog_bytes, write_bytes, index_after, .. } = shared.plan;
     options.limits = Limits {
         sweep: Duration::from_secs(10),
         scrub,
         floor_void,
         backlog_bytes,
         write_bytes,
+        index_after: index_after.unwrap_or_default(),
+        index_objects: 1,
         ..Limits::default()
     };
     let started = Arc::new(Node::start(options).await.map_err(|e| e.to_string())?);
@@ -313,6 +315,7 @@ async fn join(host: &Host, started: &Node, shared: &Arc<Shared>, node: u64) -> R
             ca: bytes::Bytes::new(),
             node_name: name(1),
             zone: "zona-1".to_owned(),
+            indexed: shared.plan.index_after.is_none(),
         };
         started.init_site(site, &shared.root).await.map_err(|e| e.to_string())?;
     } else {

@@ -1,10 +1,12 @@
 //! Where the replicas of a site stand: what must hold once every fault is over (I1, I4, I6).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use benteng_consensus::{LogScrubbed, Mark};
+use benteng_host::KvView;
 use benteng_meta::ids::NodeId;
+use benteng_meta::query::After;
 use benteng_meta::{PlacementRow, query};
 use benteng_objects::Node;
 use futures::FutureExt;
@@ -33,6 +35,7 @@ pub(crate) fn audit(running: &[Arc<Node>]) -> Result<Vec<String>, String> {
         let unread = |e: &dyn std::fmt::Display| format!("{} cannot be audited: {e}", name(node.me().0));
         let view = node.group().local().map_err(|e| unread(&e))?;
         hashes.insert(query::state_hash(&*view).map_err(|e| unread(&e))?);
+        violations.extend(wrong_folder(&*view).map_err(|e| unread(&e))?);
         let missing = node.missing().map_err(|e| unread(&e))?;
         if !missing.is_empty() {
             violations.push(format!(
@@ -47,6 +50,36 @@ pub(crate) fn audit(running: &[Arc<Node>]) -> Result<Vec<String>, String> {
         violations.push(format!("I6: replicas at one sequence hold {} states", hashes.len()));
     }
     Ok(violations)
+}
+
+/// The first folder that is not listed as the keys of its bucket say.
+fn wrong_folder(view: &dyn KvView) -> benteng_meta::Result<Option<String>> {
+    for (_, bucket) in query::buckets(view, "", None, usize::MAX)? {
+        let list = |prefix: &str, delimiter| -> benteng_meta::Result<Vec<String>> {
+            let (lines, _) =
+                query::list_objects(view, bucket.id, prefix, delimiter, After::Start, usize::MAX)?;
+            Ok(lines.iter().map(|line| line.name().to_owned()).collect())
+        };
+        let keys = list("", "")?;
+        let mut folders = BTreeMap::from([("", BTreeSet::new())]);
+        for key in &keys {
+            let mut folder = "";
+            for step in key.split_inclusive('/') {
+                let line = &key[..folder.len() + step.len()];
+                folders.entry(folder).or_default().insert(line);
+                folder = line;
+            }
+        }
+        for (folder, lines) in folders {
+            let listed = list(folder, "/")?;
+            if !listed.iter().eq(&lines) {
+                return Ok(Some(format!(
+                    "I2: folder {folder:?} holds {lines:?}, and is listed as {listed:?}"
+                )));
+            }
+        }
+    }
+    Ok(None)
 }
 
 /// Where one replica stands after healing.

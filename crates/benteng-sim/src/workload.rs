@@ -87,8 +87,10 @@ pub(crate) struct Client {
 /// How long a client waits for an answer.
 const PATIENCE: Duration = Duration::from_secs(8);
 
+/// Few to a folder, so that folders come and go.
 fn key(at: usize) -> String {
-    format!("kunci-{at:02}")
+    let folder = ["", "rak/", "rak/laci/", "lemari/atas/", "lemari/bawah/", "kotak/", "rak/map/"][at % 7];
+    format!("{folder}kunci-{at:02}")
 }
 
 /// Simulated microseconds.

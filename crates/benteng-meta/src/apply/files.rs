@@ -2,7 +2,7 @@
 
 use benteng_host::planted::{Bug, planted};
 
-use super::{Now, Step, is_hot, removal};
+use super::{Now, Step, is_hot};
 use crate::ids::*;
 use crate::row::*;
 use crate::{Answer, Checksum, ETag, Head, LakeRejection, Looked, Rejection, Result, Spared, Tx, key};
@@ -199,14 +199,10 @@ pub(super) fn sweep(
     let mut usage = super::object::usage_of(tx, bucket)?;
     for name in gone {
         let Some(condemned) = tx.take::<CondemnedRow>(key::condemned(bucket, name))? else { continue };
-        let row_key = key::object(bucket, name.as_bytes());
-        let current: Option<ObjectRow> = tx.get(&row_key)?;
+        let current: Option<ObjectRow> = tx.get(&key::object(bucket, name.as_bytes()))?;
         // Written again since: that body was not looked at.
         let Some(object) = current.filter(|object| object.blob == condemned.blob) else { continue };
-        removal::bury_blob(tx, object.blob, now)?;
-        tx.delete(row_key);
-        usage.objects = usage.objects.saturating_sub(1);
-        usage.bytes = usage.bytes.saturating_sub(object.size);
+        super::object::remove(tx, (bucket, name), &object, &mut usage, now)?;
     }
     unmark(tx, bucket, spared)?;
     tx.put(key::usage(bucket), &usage);

@@ -4,7 +4,7 @@
 use benteng_host::planted::{Bug, planted};
 use benteng_host::prefix_end;
 
-use super::{Now, SECOND, Step, object, removal};
+use super::{Now, SECOND, Step, object};
 use crate::ids::*;
 use crate::row::*;
 use crate::{Answer, LakeRejection, PutHot, Result, Tx, key};
@@ -117,12 +117,9 @@ pub(super) fn absorb(tx: &mut Tx<'_>, table: &RelationRow, (from, to): (u64, u64
         if tx.get::<HotBatchRow>(&batch)?.is_some_and(|row| row.requests.is_empty()) {
             tx.delete(batch);
         }
-        let object =
-            tx.take::<ObjectRow>(key::object(bucket, hot_key(&table.location, number).as_bytes()))?;
-        if let Some(object) = object {
-            removal::bury_blob(tx, object.blob, now)?;
-            usage.objects = usage.objects.saturating_sub(1);
-            usage.bytes = usage.bytes.saturating_sub(object.size);
+        let name = hot_key(&table.location, number);
+        if let Some(object) = tx.get::<ObjectRow>(&key::object(bucket, name.as_bytes()))? {
+            object::remove(tx, (bucket, &name), &object, &mut usage, now)?;
             row.bytes = row.bytes.saturating_sub(object.size);
         }
     }

@@ -3,7 +3,7 @@
 use benteng_host::planted::{Bug, planted};
 use bytes::Bytes;
 
-use super::{Now, Step, files, removal, topology};
+use super::{Now, Step, files, folders, removal, topology};
 use crate::ids::*;
 use crate::row::*;
 use crate::{Answer, Condition, DeleteKey, Match, NewBody, PutObject, Rejection, Result, Tx, key};
@@ -69,8 +69,6 @@ pub(super) fn put(tx: &mut Tx<'_>, put: &PutObject, now: Now) -> Step<Answer> {
 pub(super) fn store(tx: &mut Tx<'_>, put: &PutObject, name: &str, now: Now) -> Step<Answer> {
     let mut usage = usage_of(tx, put.bucket)?;
     usable_kek(tx, put.kek)?;
-    let row_key = key::object(put.bucket, name.as_bytes());
-    let current: Option<ObjectRow> = tx.get(&row_key)?;
     if tx.has(&key::blob(put.blob))? {
         return Err(Rejection::Invalid(format!("blob {} is there already", put.blob)).into());
     }
@@ -88,14 +86,6 @@ pub(super) fn store(tx: &mut Tx<'_>, put: &PutObject, name: &str, now: Now) -> S
             Body::Single(topology::part_row(part, now))
         }
     };
-    if let Some(old) = &current {
-        removal::bury_blob(tx, old.blob, now)?;
-        usage.objects = usage.objects.saturating_sub(1);
-        usage.bytes = usage.bytes.saturating_sub(old.size);
-    }
-    usage.objects += 1;
-    usage.bytes = usage.bytes.saturating_add(put.size);
-    tx.put(key::usage(put.bucket), &usage);
     let blob = BlobRow {
         bucket: put.bucket,
         key: name.to_owned(),
@@ -114,8 +104,47 @@ pub(super) fn store(tx: &mut Tx<'_>, put: &PutObject, name: &str, now: Now) -> S
         checksum: put.checksum.as_ref().map(|c| (c.kind, c.composite.is_some())),
     };
     tx.put(key::blob(put.blob), &blob);
-    tx.put(row_key, &object);
+    enter(tx, (put.bucket, name), &object, &mut usage, now)?;
+    tx.put(key::usage(put.bucket), &usage);
     Ok(Answer::Committed(now.at))
+}
+
+/// The only way in for the row of an object: what it replaces is buried, and `usage` and folders follow.
+pub(super) fn enter(
+    tx: &mut Tx<'_>,
+    (bucket, name): (BucketId, &str),
+    object: &ObjectRow,
+    usage: &mut UsageRow,
+    now: Now,
+) -> Result<()> {
+    let row_key = key::object(bucket, name.as_bytes());
+    match tx.get(&row_key)? {
+        Some(old) => bury(tx, &old, usage, now)?,
+        None => folders::came(tx, bucket, name, now)?,
+    }
+    usage.objects += 1;
+    usage.bytes = usage.bytes.saturating_add(object.size);
+    tx.put(row_key, object);
+    Ok(())
+}
+
+/// The only way out for it; `object` is the row that stands there.
+pub(super) fn remove(
+    tx: &mut Tx<'_>,
+    (bucket, name): (BucketId, &str),
+    object: &ObjectRow,
+    usage: &mut UsageRow,
+    now: Now,
+) -> Result<()> {
+    bury(tx, object, usage, now)?;
+    tx.delete(key::object(bucket, name.as_bytes()));
+    folders::went(tx, bucket, name, now)
+}
+
+fn bury(tx: &mut Tx<'_>, object: &ObjectRow, usage: &mut UsageRow, now: Now) -> Result<()> {
+    usage.objects = usage.objects.saturating_sub(1);
+    usage.bytes = usage.bytes.saturating_sub(object.size);
+    removal::bury_blob(tx, object.blob, now)
 }
 
 pub(super) fn delete(tx: &mut Tx<'_>, bucket: BucketId, keys: &[DeleteKey], now: Now) -> Step<Answer> {
@@ -141,8 +170,7 @@ fn delete_one(
     if !KEY_BYTES.contains(&delete.key.len()) {
         return Ok(Err(Rejection::InvalidKey));
     }
-    let row_key = key::object(bucket, delete.key.as_bytes());
-    let current: Option<ObjectRow> = tx.get(&row_key)?;
+    let current: Option<ObjectRow> = tx.get(&key::object(bucket, delete.key.as_bytes()))?;
     match (&current, &delete.if_match) {
         (None, Some(_)) => return Ok(Err(Rejection::NoSuchKey)),
         // Deleting what is not there is a success in S3.
@@ -154,10 +182,7 @@ fn delete_one(
         if let Err(fenced) = files::may_delete(tx, bucket, &delete.key)? {
             return Ok(Err(fenced));
         }
-        removal::bury_blob(tx, row.blob, now)?;
-        tx.delete(row_key);
-        usage.objects = usage.objects.saturating_sub(1);
-        usage.bytes = usage.bytes.saturating_sub(row.size);
+        remove(tx, (bucket, &delete.key), &row, usage, now)?;
     }
     Ok(Ok(()))
 }

@@ -1,5 +1,6 @@
 //! `apply` against what must hold whatever the history: counters, naming, idempotency, fences.
 
+mod folders; // the index follows the objects, and listings use it
 mod histories; // random histories keep the books
 mod lake; // commits of tables, and the fence around their files
 mod moves; // moves of placement groups end
@@ -94,7 +95,7 @@ impl State {
     }
 
     /// A formed site of three nodes with three copies, and a bucket.
-    fn site() -> State {
+    fn unindexed() -> State {
         let mut state = State::default();
         let site = SiteRow {
             id: SiteId::default(),
@@ -143,6 +144,13 @@ impl State {
         state
     }
 
+    /// The same with an index of folders, as a site is formed today.
+    fn site() -> State {
+        let mut state = State::unindexed();
+        assert_eq!(state.run(Command::IndexFolders { objects: 1 }), Ok(Answer::Done));
+        state
+    }
+
     fn usage(&self) -> UsageRow {
         query::get(self, &key::usage(BUCKET)).expect("readable").expect("the bucket is there")
     }
@@ -178,6 +186,7 @@ impl State {
         );
         assert_eq!(clock.answers, self.rows(key::Table::Answer) as u64, "answers are counted exactly");
         assert_eq!(clock.answers, self.rows(key::Table::AnswerOrder) as u64);
+        folders::are_those_of(self, &objects);
         queues::begin_before_their_rows(&self.0, &clock.queues);
         for key in self.0.keys().filter(|k| k[0] == key::Table::DeadPart as u8) {
             let id = BlobId(Uuid::from_slice(&key[9..25]).expect("sixteen bytes"));

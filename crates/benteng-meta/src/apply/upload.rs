@@ -79,8 +79,7 @@ pub(super) fn complete(tx: &mut Tx<'_>, complete: &CompleteUpload, now: Now) -> 
             _ => Err(Rejection::NoSuchUpload.into()),
         };
     };
-    let object_key = key::object(*bucket, key.as_bytes());
-    let current: Option<ObjectRow> = tx.get(&object_key)?;
+    let current: Option<ObjectRow> = tx.get(&key::object(*bucket, key.as_bytes()))?;
     object::check(&complete.condition, current.as_ref())?;
     let (parts, size) = listed_parts(tx, complete)?;
     if let Some(current) = &current {
@@ -89,15 +88,6 @@ pub(super) fn complete(tx: &mut Tx<'_>, complete: &CompleteUpload, now: Now) -> 
     }
 
     bury_unlisted(tx, *upload, &parts, now)?;
-    if let Some(old) = &current {
-        removal::bury_blob(tx, old.blob, now)?;
-        usage.objects = usage.objects.saturating_sub(1);
-        usage.bytes = usage.bytes.saturating_sub(old.size);
-    }
-    usage.objects += 1;
-    usage.bytes = usage.bytes.saturating_add(size);
-    usage.uploads = usage.uploads.saturating_sub(1);
-    tx.put(key::usage(*bucket), &usage);
     tx.delete(upload_key);
     let blob = BlobRow {
         bucket: *bucket,
@@ -124,7 +114,9 @@ pub(super) fn complete(tx: &mut Tx<'_>, complete: &CompleteUpload, now: Now) -> 
         at: now.at,
     };
     tx.put(key::blob(*upload), &blob);
-    tx.put(object_key, &object);
+    object::enter(tx, (*bucket, key), &object, &mut usage, now)?;
+    usage.uploads = usage.uploads.saturating_sub(1);
+    tx.put(key::usage(*bucket), &usage);
     tx.put(key::completed(*upload), &done);
     tx.put(key::completed_order(now.seq, *upload), &Mark);
     forget_completions(tx, now)?;

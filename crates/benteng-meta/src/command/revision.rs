@@ -16,8 +16,10 @@ impl Revision {
     pub const BUCKETS_DELETED_BY_ID: Revision = Revision(1);
     /// With [`Command::SetPassword`](super::Command::SetPassword).
     pub const PASSWORDS_SET: Revision = Revision(2);
+    /// With [`Command::IndexFolders`](super::Command::IndexFolders).
+    pub const FOLDERS_INDEXED: Revision = Revision(3);
     /// That of this release.
-    pub const KNOWN: Revision = Revision::PASSWORDS_SET;
+    pub const KNOWN: Revision = Revision::FOLDERS_INDEXED;
 }
 
 impl Versioned for Revision {

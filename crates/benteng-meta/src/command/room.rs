@@ -18,6 +18,7 @@ impl Command {
             | Command::CreateAccessKey { .. }
             | Command::CreateNamespace { .. }
             | Command::UpdateNamespace { .. }
+            | Command::IndexFolders { .. }
             | Command::BeginJob { .. } => false,
             Command::CommitRelations(commit) => commit
                 .changes

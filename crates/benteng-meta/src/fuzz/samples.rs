@@ -148,9 +148,15 @@ pub fn rows() -> Vec<Sample> {
     let mut out = Vec::new();
     let at = SiteTime(6 * SECOND);
     let queues = Queues { answers: StateSeq(600), completions: StateSeq(500), dead: StateSeq(400) };
+    let (seq, folders) = (StateSeq(700), FolderIndex::Absent);
     let clock =
-        ClockRow { seq: StateSeq(700), now: at, answers: 3, answers_crowded_out: 2, chunks_short: 1, queues };
+        ClockRow { seq, now: at, answers: 3, answers_crowded_out: 2, chunks_short: 1, queues, folders };
     written(&mut out, "clock", &clock);
+    written(&mut out, "clock_indexing", &ClockRow { folders: FolderIndex::Partial, ..clock });
+    written(&mut out, "clock_indexed", &ClockRow { folders: FolderIndex::Whole, ..clock });
+    written(&mut out, "indexed", &IndexedRow { upto: key::object(BUCKET, b"a/b"), objects: 300 });
+    let initials = Initials::default().with(b"").with(b"a").with("ü".as_bytes());
+    written(&mut out, "tally", &TallyRow { objects: 300, folders: 2, initials });
     written(&mut out, "node", &NodeRow { state: NodeState::Draining, ..node(1) });
     let placement = PlacementRow {
         current: vec![NodeId(1), NodeId(2)],
@@ -315,6 +321,7 @@ fn name(command: &Command) -> &'static str {
         Command::CreateUser { .. } => "create_user",
         Command::UpdateUser { .. } => "update_user",
         Command::SetPassword { .. } => "set_password",
+        Command::IndexFolders { .. } => "index_folders",
         Command::DeleteUser { .. } => "delete_user",
         Command::CreateAccessKey { .. } => "create_access_key",
         Command::DeleteAccessKey { .. } => "delete_access_key",
@@ -342,7 +349,7 @@ fn name(command: &Command) -> &'static str {
 }
 
 /// How many samples of commands there are: one a variant, two of PUT and of commits.
-pub const COMMANDS: usize = 47;
+pub const COMMANDS: usize = 48;
 
 /// One of each command.
 pub fn commands() -> Vec<Command> {
@@ -419,6 +426,7 @@ pub fn commands() -> Vec<Command> {
     .chain(lake::commands())
     .chain([Command::DeleteBucket { name, id: BUCKET }])
     .chain([Command::SetPassword { name: "admin".into(), was: scram().salt, scram: scram() }])
+    .chain([Command::IndexFolders { objects: 300 }])
     .collect()
 }
 
@@ -473,5 +481,6 @@ pub(super) fn history() -> Vec<Envelope> {
     commands.push(Command::StartGateway { node: NodeId(1) });
     let row = UserRow { disabled: false, ..user() };
     commands.push(Command::CreateUser { name: "admin".into(), row });
+    commands.push(Command::IndexFolders { objects: 1 });
     commands.into_iter().enumerate().map(|(n, command)| envelope(n as u128 + 1, SECOND, command)).collect()
 }

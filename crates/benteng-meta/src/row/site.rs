@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::FolderIndex;
 use crate::codec::{self, Versioned};
 use crate::ids::*;
 
@@ -89,17 +90,29 @@ pub struct ClockRow {
     pub chunks_short: u64,
     /// Where each queue begins: a scan from its first key would pass the marks of all that has left it.
     pub queues: Queues,
+    /// Here, since every command reads this row: a release that would not keep the index cannot, and stops. Without an
+    /// index the row is one of version 2, which such a release reads.
+    #[serde(skip_serializing_if = "FolderIndex::is_absent")]
+    pub folders: FolderIndex,
 }
 impl Versioned for ClockRow {
     const WHAT: &'static str = "clock";
-    const VERSION: u8 = 2;
+    const VERSION: u8 = 3;
+
+    fn version(&self) -> u8 {
+        if self.folders.is_absent() { 2 } else { ClockRow::VERSION }
+    }
 
     fn older(version: u8, body: &[u8]) -> Option<Result<ClockRow, String>> {
-        (version == 1).then(|| {
-            let (seq, now, answers, answers_crowded_out, chunks_short) = codec::whole(body)?;
-            let queues = Queues::default();
-            Ok(ClockRow { seq, now, answers, answers_crowded_out, chunks_short, queues })
-        })
+        let fields = match version {
+            1 => codec::whole(body).map(|counters| (counters, Queues::default())),
+            2 => codec::whole(body),
+            _ => return None,
+        };
+        Some(fields.map(|((seq, now, answers, answers_crowded_out, chunks_short), queues)| {
+            let folders = FolderIndex::Absent;
+            ClockRow { seq, now, answers, answers_crowded_out, chunks_short, queues, folders }
+        }))
     }
 }
 
@@ -270,11 +283,11 @@ mod tests {
             answers: 3,
             answers_crowded_out: 2,
             chunks_short: 1,
-            queues: Queues::default(),
+            ..ClockRow::default()
         };
         assert_eq!(codec::decode::<ClockRow>(&old).expect("version 1 is read"), expected);
         assert_eq!(codec::decode::<ClockRow>(&codec::encode(&expected)).expect("and version 2"), expected);
-        let unknown = [&[3][..], &old[1..]].concat();
+        let unknown = [&[4][..], &old[1..]].concat();
         assert!(codec::decode::<ClockRow>(&unknown).is_err(), "a version of the future is not guessed at");
     }
 }

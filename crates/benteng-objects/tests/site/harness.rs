@@ -90,6 +90,7 @@ impl Site {
             ca: Bytes::new(),
             node_name: "node-1".to_owned(),
             zone: "zone-1".to_owned(),
+            indexed: true,
         };
         let (node, root) = (self.nodes[&NodeId(1)].node.clone(), self.root.clone());
         self.nodes[&NodeId(1)]

@@ -6,7 +6,7 @@ use super::*;
 
 /// Commands of a small world, so that histories meet each other.
 fn commands() -> impl Strategy<Value = Command> {
-    let key = || proptest::sample::select(vec!["a", "b", "besar"]);
+    let key = || proptest::sample::select(vec!["a", "b/c", "besar"]);
     let mask = || proptest::sample::select(vec![0b111_u16, 0b011, 0b110, 0b001]);
     let chunked = |(key, blob, tag, mask, size): (&str, u64, u8, u16, u64)| {
         let body = NewBody::Chunks(part(blob, size, mask));

@@ -39,7 +39,10 @@ impl KvView for Counted {
 
 /// Parts of 1,024 chunks each.
 fn large_parts(count: u16) -> Vec<(PartNumber, PartRow)> {
-    let row = part_row(&part(7, 4 << 30, 0b111), Now { seq: StateSeq(1), at: SiteTime(0) });
+    let row = part_row(
+        &part(7, 4 << 30, 0b111),
+        Now { seq: StateSeq(1), at: SiteTime(0), folders: FolderIndex::Whole },
+    );
     (1..=count).map(|number| (PartNumber(number), row.clone())).collect()
 }
 

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
 use super::*;
+use crate::ids::*;
 
 type Rows = BTreeMap<Bytes, Bytes>;
 
