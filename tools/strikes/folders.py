@@ -17,8 +17,8 @@ def logged(cluster, text):
     return any(text in (cluster.dir / f"node-{node}.log").read_text(errors="replace") for node in cluster.processes)
 
 
-def index(cluster):
-    """All nodes of `cluster` run this release. Breaches; none if the previous one has the index, too."""
+def index(cluster, load):
+    """All nodes of `cluster` run this release, and `load` runs. Breaches; none if the previous one has the index, too."""
     if not logged(cluster, AWAITED):
         print("the previous release has formed the site with an index of folders", flush=True)
         return []
@@ -30,8 +30,11 @@ def index(cluster):
     for node in nodes:
         with open(cluster.dir / f"node-{node}.toml", "a") as config:
             config.write("index_after_hours = 0\n")
+    # Its workers need a node to ask.
+    load.stop()
     cluster.signal(signal.SIGTERM, *nodes)
     cluster.start(*nodes)
+    load.start()
     cluster.wait("the index of folders is begun", INDEXED_MAX, lambda: logged(cluster, BEGUN))
     began, turns = time.monotonic(), 0
     # Folders go and come, all over the bucket.
@@ -66,7 +69,7 @@ def refused(cluster, node):
     said = (cluster.dir / f"node-{node}.log").read_text(errors="replace")[-2000:]
     print(f"the previous release has ended: {said.splitlines()[-1]}", flush=True)
     cluster.start(node)
-    return [] if "cannot decode" in said and "clock" in said else [f"the previous release has ended for another cause: {said}"]
+    return [] if re.search(r"clock.*version 3 is unknown", said) else [f"the previous release has ended for another cause: {said}"]
 
 
 def lines(s3, node, query):

@@ -116,7 +116,7 @@ def run(binary, folder, options, draw):
             load.start()
         time.sleep(TURN)
         cluster.binary = binary
-        breaches += folders.index(cluster)
+        breaches += folders.index(cluster, load)
         cluster.wait("the site is whole", WHOLE_MAX, cluster.whole)
         load.stop()
         breaches += load.verdict()
