@@ -42,7 +42,7 @@ need_build_tools() {
   find /usr/lib -name 'libclang*.so*' -print -quit 2>/dev/null | grep -q . || packages+=(libclang-dev)
   need_packages ca-certificates "${packages[@]}"
   if ! command -v cargo >/dev/null; then
-    need_packages rustup || { echo "please install Rust 1.95 or newer: https://rustup.rs" >&2; return 1; }
+    need_packages rustup || { echo "please install Rust 1.100 or newer: https://rustup.rs" >&2; return 1; }
     rustup default stable
   fi
 }
@@ -81,7 +81,7 @@ install_clients() {
 }
 
 # need_trino: installs Trino with its Java from conda-forge into $TRINO, 1.4 GB, if micromamba is there.
-TRINO_VERSION=433
+TRINO_VERSION=434
 TRINO="$BENTENG_CACHE/trino-$TRINO_VERSION"
 need_trino() {
   command -v micromamba >/dev/null || { echo "micromamba is not here to install Trino"; return 1; }

@@ -4,6 +4,10 @@
 //! Test builds keep it all the same: under libfaketime, which sets the clocks of nodes in tests, jemalloc asks for the time
 //! before the library can answer, and waits for ever.
 
+// Cargo would call them unused in a test build.
+#[cfg(debug_assertions)]
+use {tikv_jemalloc_ctl as _, tikv_jemallocator as _};
+
 #[cfg(not(debug_assertions))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;

@@ -240,7 +240,7 @@ mod tests {
     #[test]
     fn keys_and_names_reach_the_site_as_they_are() {
         // As `main` does; another test may have been first.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = benteng_rpc::crypto_provider().install_default();
         let client = Client::new("http://127.0.0.1:1/base/", None, None);
         let Ok(client) = client else { panic!("a client for plain HTTP") };
         let url = client.url(&["buckets", "a b", "object"], &[("key", "x/../y//z&é")]);
@@ -253,7 +253,7 @@ mod tests {
     #[tokio::test]
     async fn a_command_waits_for_a_new_leader() {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = benteng_rpc::crypto_provider().install_default();
         let site = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}", site.local_addr().expect("its address"));
         let client = Client::new(&url, None, None).unwrap_or_else(|_| panic!("a client for plain HTTP"));

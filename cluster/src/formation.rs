@@ -202,7 +202,7 @@ pub(crate) fn init(config: &Config, root: &RootKey, host: &Host) -> Result<Forma
         site: site.0,
         node: 1,
         origin: Origin::Init { site_name: config.site.name.clone() },
-        ca: hex::encode(postcard::to_stdvec(&ca).context("cannot encode the site's authority")?),
+        ca: hex::encode(postcard::to_vec(&ca).context("cannot encode the site's authority")?),
         root_check: hex::encode(root.check_value()),
         recovery_epoch: 0,
     };

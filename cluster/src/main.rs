@@ -91,7 +91,7 @@ fn start(cli: Cli) -> Result<ExitCode> {
         return Ok(benteng_ingest::reader::serve());
     }
     // All TLS of this process is rustls on ring. It can only be there already if this ran twice.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = benteng_rpc::crypto_provider().install_default();
     let runtime = runtime(&cli)?;
     let linger = match cli.noun {
         Noun::Server(_) | Noun::NodeChild(_) => NODE_LINGER,

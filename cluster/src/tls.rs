@@ -97,7 +97,11 @@ impl DoorCert {
 
     /// TLS for a door that never speaks plainly.
     pub(crate) fn always(&self) -> Arc<ServerConfig> {
-        let config = ServerConfig::builder().with_no_client_auth().with_cert_resolver(self.inner.clone());
+        let config = ServerConfig::builder_with_provider(Arc::new(benteng_rpc::crypto_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("ring has suites for TLS 1.2 and 1.3")
+            .with_no_client_auth()
+            .with_cert_resolver(self.inner.clone());
         Arc::new(config)
     }
 

@@ -37,5 +37,8 @@ pub(crate) fn nobody() -> TlsConnector {
 }
 
 fn trusting(roots: RootCertStore) -> TlsConnector {
-    Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth()).into()
+    let config = ClientConfig::builder_with_provider(Arc::new(benteng_rpc::crypto_provider()))
+        .with_safe_default_protocol_versions()
+        .expect("ring has suites for TLS 1.2 and 1.3");
+    Arc::new(config.with_root_certificates(roots).with_no_client_auth()).into()
 }

@@ -128,3 +128,18 @@ def test_i8_no_piece_of_a_key_is_dropped(raw, untouched, key):
 def test_i8_a_key_goes_on_behind_a_comment(raw, untouched, key):
     answer = raw.request("POST", f"/{untouched}", "delete", md5(deletion(key)), deletion(key))
     assert b"<Deleted><Key>klama</Key>" in answer.body, answer
+
+
+def test_i8_the_name_that_a_client_gives_an_operation_decides_nothing(raw, client, untouched):
+    query, _ = begin(client, untouched)
+    assert raw.request("DELETE", f"/{untouched}/k", f"{query}&x-id=DeleteObject").status == 204
+    assert raw.request("GET", f"/{untouched}/k", "x-id=MadeUp").body == b"before"
+
+
+def test_control_characters_in_listings_are_no_internal_error(raw, client, bucket):
+    client.put_object(Bucket=bucket, Key="a\x01/k", Body=b"")
+    client.create_multipart_upload(Bucket=bucket, Key="a\x01/k")
+    for path, query in [(bucket, "delimiter=%2F"), (bucket, "delimiter=%2F&list-type=2"), (bucket, "uploads"), ("", "prefix=a%01")]:
+        answer = raw.request("GET", f"/{path}", query)
+        assert answer.status == 200 and b">a&#x1;" in answer.body, answer
+    says(raw.request("GET", f"/{bucket}", "max-keys=%01"), 400, "InvalidArgument")

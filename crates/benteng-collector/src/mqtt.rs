@@ -164,7 +164,7 @@ async fn reach(broker: &Broker) -> Result<Box<dyn Stream>, Fault> {
     if roots.is_empty() {
         return Err(unusable(file, &"it holds no certificate"));
     }
-    let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = ClientConfig::builder_with_provider(Arc::new(benteng_rpc::crypto_provider()));
     let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
     let config = config.with_root_certificates(roots).with_no_client_auth();
     let host = broker.address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);

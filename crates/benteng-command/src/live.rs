@@ -183,7 +183,7 @@ impl Listener {
                     for (row, line) in places.into_iter().zip(rows::json(&wanted)?) {
                         if row >= heard {
                             self.place.spots[at] =
-                                Spot { batch: number, row: Some(row).filter(|_| last != Some(row)) };
+                                Spot { batch: number, row: (last != Some(row)).then_some(row) };
                             self.place.time = came;
                             self.ready.push_back(Said { place: self.place, kind, row: line });
                         }

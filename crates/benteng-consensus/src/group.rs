@@ -422,7 +422,7 @@ impl Group {
             purged: metrics.purged.map_or(0, |id| id.index),
             voters: membership.voter_ids().collect(),
             joint: crate::members::is_joint(membership),
-            learners: membership.learner_ids().collect(),
+            learners: membership.non_write_voter_ids().collect(),
             lag: lag.map(|(node, matched)| (*node, behind(matched.as_ref().map(|id| id.index)))).collect(),
             stalled: self.inner.log.stalled(),
             log_damaged,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use benteng_host::planted::{Bug, planted};
 use benteng_host::{Host, Task, sleep, timeout};
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::{GroupId, NodeId};
@@ -17,8 +18,8 @@ use openraft::LogIdOptionExt;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::type_config::alias::SnapshotOf;
 
@@ -158,8 +159,12 @@ impl Member {
     async fn append_one(
         &self,
         rpc: &AppendEntriesRequest<Types>,
-    ) -> Result<StreamAppendResult<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        let sent = self.network.host.clock.now();
         let answer: WireAppended = self.ask(methods::APPEND, &WireAppend::from(rpc)).await?;
+        if planted(Bug::HeartbeatHurried) && self.network.host.clock.now().since(sent).as_millis() > 250 {
+            return Err(malformed("the next heartbeat is due".to_owned()));
+        }
         Ok(answer.into())
     }
 }
@@ -175,7 +180,7 @@ struct Session<'s, S> {
     member: &'s Member,
     input: Option<S>,
     stream: Option<(Inbound, Task)>,
-    /// Requests of the stream that have no answer yet.
+    /// Requests of the stream that have no answer yet; its end is one.
     owed: Arc<AtomicU64>,
 }
 
@@ -184,15 +189,15 @@ where
     S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
 {
     /// Logs are compared before Raft hears of a conflict: it does not bear one with what was acknowledged.
-    async fn next(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
+    async fn next(&mut self) -> Option<Result<AppendResult<Types>, RPCError<Types>>> {
         let answer = self.exchange().await?;
         Some(match answer {
-            Ok(Err(StreamAppendError::Conflict(_))) => self.member.compare(CALL_DEADLINE).await.and(answer),
+            Ok(Err(AppendError::Conflict { .. })) => self.member.compare(CALL_DEADLINE).await.and(answer),
             answer => answer,
         })
     }
 
-    async fn exchange(&mut self) -> Option<Result<StreamAppendResult<Types>, RPCError<Types>>> {
+    async fn exchange(&mut self) -> Option<Result<AppendResult<Types>, RPCError<Types>>> {
         if self.stream.is_none() {
             // Nothing may fail before this: Raft's pause after a failure lies in the input.
             let request = self.input.as_mut()?.next().await?;
@@ -239,7 +244,7 @@ where
             Ok(bytes) => codec::decode::<WireAppended>(&bytes).map_err(|e| malformed(e.to_string())),
             Err(e) => Err(rpc_error(&e)),
         };
-        Some(answer.map(StreamAppendResult::<Types>::from))
+        Some(answer.map(AppendResult::<Types>::from))
     }
 
     /// Opens the stream with its first request and pumps the rest from a task of its own, so
@@ -266,7 +271,9 @@ where
                     }
                 }
             }
-            // Replies must end when the input has ended; a broken stream has told so already.
+            // Replies must end when the input has ended: Raft waits for that, also of a member that it has given up.
+            owed.fetch_add(1, Ordering::Relaxed);
+            // A broken stream has told so already.
             let _ = outbound.finish();
         };
         Ok((inbound, network.host.tasks.spawn("raft replication", Box::pin(pump))))
@@ -280,23 +287,15 @@ impl RaftNetworkV2<Types> for Member {
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        let result = self.append_one(&rpc).await?;
-        Ok(match result {
-            Ok(matched) => AppendEntriesResponse::PartialSuccess(matched),
-            Err(StreamAppendError::Conflict(_)) => AppendEntriesResponse::Conflict,
-            Err(StreamAppendError::HigherVote(vote)) => AppendEntriesResponse::HigherVote(vote),
-        })
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
+        self.append_one(&rpc).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {

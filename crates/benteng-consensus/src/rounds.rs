@@ -131,10 +131,11 @@ async fn write(inner: &Inner, envelopes: &[Bytes]) -> Vec<WireAnswer> {
     }
     let proposals = envelopes.iter().map(|envelope| Proposal { stamp, envelope: envelope.clone() });
     let proposals: Vec<Proposal> = proposals.collect();
-    let mut results = match inner.raft.client_write_many(proposals.clone()).await {
-        Ok(results) => results,
-        Err(e) => return vec![WireAnswer::Unknown(e.to_string()); count],
-    };
+    let mut results =
+        match inner.raft.client_write_many(proposals.clone(), openraft::raft::WriteOption::default()).await {
+            Ok(results) => results,
+            Err(e) => return vec![WireAnswer::Unknown(e.to_string()); count],
+        };
     // If Raft stops, the results say so.
     let _ = inner.raft.external_state_machine_request(|machine| Box::pin(machine.foresee(proposals))).await;
     let mut answers = Vec::with_capacity(count);

@@ -17,8 +17,6 @@ use openraft_rt::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioWatch};
 use tokio::runtime::{Handle, Id};
 
-use crate::settings::patience;
-
 /// The host of one runtime and the tasks that openraft started there.
 struct Registered {
     host: Host,
@@ -75,6 +73,14 @@ pub(crate) struct HostInstant(Duration);
 impl Instant for HostInstant {
     fn now() -> HostInstant {
         HostInstant(registered().host.clock.now().0)
+    }
+
+    fn checked_add(&self, duration: Duration) -> Option<HostInstant> {
+        self.0.checked_add(duration).map(HostInstant)
+    }
+
+    fn checked_sub(&self, duration: Duration) -> Option<HostInstant> {
+        self.0.checked_sub(duration).map(HostInstant)
     }
 }
 
@@ -212,7 +218,7 @@ impl AsyncRuntime for HostRuntime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Timeout<F> {
-        Timeout { future: Box::pin(future), alarm: HostRuntime::sleep(patience(duration)) }
+        Timeout { future: Box::pin(future), alarm: HostRuntime::sleep(duration) }
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: HostInstant, future: F) -> Timeout<F> {

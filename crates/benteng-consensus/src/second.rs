@@ -91,5 +91,5 @@ fn copies_min(inner: &Inner) -> Result<u8, String> {
 
 fn second(inner: &Inner) -> Option<NodeId> {
     let metrics = inner.raft.metrics().borrow_watched().clone();
-    metrics.membership_config.membership().learner_ids().next()
+    metrics.membership_config.membership().non_write_voter_ids().next()
 }

@@ -11,7 +11,7 @@ use benteng_rpc::{Inbound, Lane, Outbound, Refusal, Reply, Request, Service};
 use bytes::Bytes;
 use futures::StreamExt;
 use openraft::errors::RaftError;
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
 use crate::group::Inner;
 use crate::methods::{self, code};
@@ -83,12 +83,12 @@ async fn dispatch(inner: &Arc<Inner>, from: NodeId, request: &Request) -> Answer
     match request.method {
         methods::APPEND => append(inner, body(request)?).await,
         methods::VOTE => {
-            let rpc = body::<WireVoteRequest>(request)?.into();
+            let rpc = body::<WireVoteRequest>(request)?.for_voter(read::own_vote(inner));
             let answer = in_time(inner, inner.raft.vote(rpc)).await?;
             Ok(codec::encode(&WireVoteResponse::from(&answer)))
         }
         methods::PRE_VOTE => {
-            let rpc = body::<WireVoteRequest>(request)?.into();
+            let rpc = body::<WireVoteRequest>(request)?.for_voter(read::own_vote(inner));
             let answer = in_time(inner, inner.raft.pre_vote(rpc)).await?;
             Ok(codec::encode(&WireVoteResponse::from(&answer)))
         }
@@ -173,21 +173,12 @@ async fn in_time<T>(
 async fn append(inner: &Inner, wire: WireAppend) -> Answered {
     let rpc: AppendEntriesRequest<Types> = wire.try_into().map_err(malformed)?;
     inner.acknowledged.admit(&rpc).map_err(|why| stopped(&why))?;
-    let prev = rpc.prev_log_id;
-    let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
-    let answer = in_time(inner, inner.raft.append_entries(rpc)).await?;
-    let result: StreamAppendResult<Types> = match answer {
-        // Nothing before nothing cannot conflict.
-        openraft::raft::AppendEntriesResponse::Conflict if prev.is_none() => {
-            return Err(malformed("a conflict without a previous entry".to_owned()));
-        }
-        answer => answer.into_stream_result(prev, last),
-    };
+    let result = in_time(inner, inner.raft.append_entries(rpc)).await?;
     Ok(appended(inner, &result))
 }
 
 /// The answer to a leader's entries or heartbeat.
-fn appended(inner: &Inner, result: &StreamAppendResult<Types>) -> Bytes {
+fn appended(inner: &Inner, result: &AppendResult<Types>) -> Bytes {
     if result.is_ok() {
         inner.note_contact();
     }

@@ -3,21 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use benteng_host::planted::{Bug, planted};
 use benteng_meta::ids::GroupId;
 use openraft::{Config, SnapshotPolicy};
 
 use crate::{Error, Result};
 
-/// How long a member may take to answer a heartbeat or a vote: nearly a leader's lease. openraft allows a heartbeat only
-/// the time until the next, and a router's full queue takes longer (decision 0057).
+/// How long a member may take to answer a heartbeat or a vote: nearly a leader's lease. openraft suggests less than the
+/// time until the next heartbeat, and a router's full queue takes longer (decision 0057).
 pub(crate) const CALL_DEADLINE: Duration = Duration::from_secs(1);
-
-/// What becomes of a time-out that openraft sets around such a call; it has no setting for them. The call's own deadline
-/// must pass first, since only that drops a dead connection.
-pub(crate) fn patience(asked: Duration) -> Duration {
-    if planted(Bug::HeartbeatHurried) { asked } else { asked.max(CALL_DEADLINE + Duration::from_millis(100)) }
-}
 
 pub(crate) fn raft_config(group: GroupId) -> Result<Arc<Config>> {
     let config = Config {
@@ -29,16 +22,15 @@ pub(crate) fn raft_config(group: GroupId) -> Result<Arc<Config>> {
         election_timeout_min: 600,
         election_timeout_max: 1200,
         enable_pre_vote: Some(true),
-        // A restarted leader that resumes in its old term serves stale reads and may write another
-        // entry under an id that followers already hold (S1).
-        enable_leader_restore: Some(planted(Bug::LeaderRestored)),
+        // A restarted leader waits its time-out as any member (S1): it would stand without a pre-vote, and while it is full (O6).
+        enable_leader_restore: Some(false),
         allow_log_reversion: Some(false),
         // We flush, snapshot and purge by ourselves (S4).
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         purge_batch_size: 256,
         max_payload_entries: 512,
-        api_batch_linger_ms: 0,
+        api_batch_linger_ms: Some(0),
         ..Config::default()
     };
     config.validate().map(Arc::new).map_err(|e| Error::Stopped(format!("Raft's configuration: {e}")))

@@ -141,7 +141,7 @@ fn members(group: &Inner) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
     let metrics = group.raft.metrics();
     let now = metrics.borrow_watched();
     let membership = now.membership_config.membership();
-    (membership.voter_ids().collect(), membership.learner_ids().collect())
+    (membership.voter_ids().collect(), membership.non_write_voter_ids().collect())
 }
 
 /// The clocks of those who answer in time. They hear by the way what the clocks of a majority said last.

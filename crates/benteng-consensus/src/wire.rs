@@ -9,8 +9,7 @@ use benteng_meta::{Outcome, codec};
 use bytes::Bytes;
 use openraft::impls::leader_id_std;
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use openraft::vote::RaftLeaderId;
 use serde::{Deserialize, Serialize};
@@ -201,22 +200,23 @@ pub(crate) enum WireAppended {
     HigherVote(WireVote),
 }
 
-impl From<&StreamAppendResult<Types>> for WireAppended {
-    fn from(result: &StreamAppendResult<Types>) -> WireAppended {
+impl From<&AppendResult<Types>> for WireAppended {
+    fn from(result: &AppendResult<Types>) -> WireAppended {
         match result {
             Ok(matched) => WireAppended::Matched(matched.as_ref().map(WireLogId::from)),
-            Err(StreamAppendError::Conflict(id)) => WireAppended::Conflict(id.into()),
-            Err(StreamAppendError::HigherVote(vote)) => WireAppended::HigherVote(vote.into()),
+            // Without the hint the leader finds the end of the common log by bisection.
+            Err(AppendError::Conflict { log_id, hint: _ }) => WireAppended::Conflict(log_id.into()),
+            Err(AppendError::HigherVote(vote)) => WireAppended::HigherVote(vote.into()),
         }
     }
 }
 
-impl From<WireAppended> for StreamAppendResult<Types> {
-    fn from(wire: WireAppended) -> StreamAppendResult<Types> {
+impl From<WireAppended> for AppendResult<Types> {
+    fn from(wire: WireAppended) -> AppendResult<Types> {
         match wire {
             WireAppended::Matched(id) => Ok(id.map(LogId::from)),
-            WireAppended::Conflict(id) => Err(StreamAppendError::Conflict(id.into())),
-            WireAppended::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
+            WireAppended::Conflict(id) => Err(AppendError::Conflict { log_id: id.into(), hint: None }),
+            WireAppended::HigherVote(vote) => Err(AppendError::HigherVote(vote.into())),
         }
     }
 }
@@ -234,17 +234,20 @@ impl From<&VoteRequest<Types>> for WireVoteRequest {
         WireVoteRequest {
             vote: (&rpc.vote).into(),
             last: rpc.last_log_id.as_ref().map(WireLogId::from),
-            transfer: rpc.leadership_transfer,
+            transfer: rpc.leadership_transfer_from.is_some(),
         }
     }
 }
 
-impl From<WireVoteRequest> for VoteRequest<Types> {
-    fn from(wire: WireVoteRequest) -> VoteRequest<Types> {
+impl WireVoteRequest {
+    /// The request for a voter whose own vote is `own`. A successor stands in the term after that of the leader who named
+    /// it, and a term has one leader: only that one's lease gives way to a transfer.
+    pub(crate) fn for_voter(self, own: Option<WireVote>) -> VoteRequest<Types> {
+        let named_it = |own: &WireVote| own.committed && own.term.checked_add(1) == Some(self.vote.term);
         VoteRequest {
-            vote: wire.vote.into(),
-            last_log_id: wire.last.map(LogId::from),
-            leadership_transfer: wire.transfer,
+            vote: self.vote.into(),
+            last_log_id: self.last.map(LogId::from),
+            leadership_transfer_from: own.filter(|own| self.transfer && named_it(own)).map(Vote::from),
         }
     }
 }
@@ -472,3 +475,22 @@ pub(crate) fn decode_payload(bytes: &[u8]) -> Result<EntryPayload, String> {
 
 #[cfg(debug_assertions)]
 pub(crate) mod samples; // one of each
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_transfer_ends_only_the_lease_of_the_leader_who_made_it() {
+        let vote = |term, node, committed| WireVote { term, node: NodeId(node), committed };
+        let ends_lease = |transfer, own| {
+            let request = WireVoteRequest { vote: vote(8, 2, false), last: None, transfer };
+            request.for_voter(Some(own)).leadership_transfer_from == Some(own.into())
+        };
+        assert!(ends_lease(true, vote(7, 1, true)));
+        assert!(!ends_lease(false, vote(7, 1, true)), "an ordinary election");
+        assert!(!ends_lease(true, vote(7, 1, false)), "a candidate names nobody");
+        assert!(!ends_lease(true, vote(6, 1, true)), "an earlier leader");
+        assert!(!ends_lease(true, vote(8, 3, true)), "the request came late");
+    }
+}

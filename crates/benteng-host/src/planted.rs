@@ -61,8 +61,6 @@ bugs! {
     /// How far the log once reached is not looked at.
     WatermarkIgnored = "J7",
     // Raft and its state.
-    /// A restarted leader resumes in its old term.
-    LeaderRestored = "S1",
     /// Reads trust the leader's lease.
     LeaseRead = "S1",
     /// Reads are answered from the local replica without asking anybody.

@@ -134,7 +134,7 @@ impl Record {
 
 /// Returns what it has become.
 fn change(count: &AtomicU32, by: impl Fn(u32) -> u32) -> u32 {
-    let (Ok(before) | Err(before)) = count.fetch_update(Relaxed, Relaxed, |before| Some(by(before)));
+    let (Ok(before) | Err(before)) = count.try_update(Relaxed, Relaxed, |before| Some(by(before)));
     by(before)
 }
 

@@ -140,7 +140,7 @@ fn ready(from: &mut impl BufRead) -> io::Result<()> {
 }
 
 fn send(mut to: File, order: &Order, bytes: &[u8]) -> io::Result<()> {
-    to.write_all(&postcard::to_stdvec(order).map_err(io::Error::other)?)?;
+    to.write_all(&postcard::to_vec(order).map_err(io::Error::other)?)?;
     to.write_all(bytes)
 }
 

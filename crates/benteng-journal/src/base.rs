@@ -59,11 +59,9 @@ impl Base {
     /// `None`: these bytes are no base.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Base> {
         let (records, rest) = bytes.split_first_chunk::<8>()?;
-        if rest.len() % ENTRY != 0 {
-            return None;
-        }
-        let live: Vec<Closed> = rest
-            .chunks_exact(ENTRY)
+        let (entries, []) = rest.as_chunks::<ENTRY>() else { return None };
+        let live: Vec<Closed> = entries
+            .iter()
             .map(|entry| Closed {
                 number: SegmentNo(u64::from_le_bytes(array(&entry[..8]))),
                 end: u64::from_le_bytes(array(&entry[8..16])),

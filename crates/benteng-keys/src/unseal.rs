@@ -184,7 +184,7 @@ impl SealedRoot {
 
     /// Versioned bytes.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("a struct of fixed arrays and numbers always encodes")
+        postcard::to_vec(self).expect("a struct of fixed arrays and numbers always encodes")
     }
 
     /// Reads [`SealedRoot::to_bytes`] back. Errors: `SealedRoot`, `Version`.

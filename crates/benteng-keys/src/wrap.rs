@@ -51,7 +51,7 @@ impl WrappedKey {
 
     /// Versioned bytes, 70 to 74.
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("a struct of fixed arrays and numbers always encodes")
+        postcard::to_vec(self).expect("a struct of fixed arrays and numbers always encodes")
     }
 
     /// Reads [`WrappedKey::to_bytes`] back; authenticity shows only when it is opened.

@@ -22,7 +22,7 @@ impl NodeMemory {
 
     fn try_take(&self, bytes: usize) -> bool {
         let fits = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= self.limit);
-        self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_ok()
+        self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, fits).is_ok()
     }
 
     fn take(&self, bytes: usize) {

@@ -96,7 +96,7 @@ impl Inner {
 
     fn take(&self, bytes: u64) -> Result<(), Error> {
         let fits = |used: u64| used.checked_add(bytes).filter(|sum| *sum <= self.limit);
-        match self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
+        match self.used.try_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
             Ok(_) => Ok(()),
             Err(_) => Err(Error::SpillFull { limit: self.limit }),
         }

@@ -2,7 +2,7 @@
 //! existing version; a changed row gets a new version byte and a reader for the old one.
 
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
+use postcard::{DecodeError, DeserializerError};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -28,7 +28,7 @@ pub trait Versioned: Serialize + DeserializeOwned {
 
 /// Bytes that `value` takes as a part of a row or command; 0 if it refuses to be encoded.
 pub fn encoded_len(value: &impl Serialize) -> usize {
-    postcard::serialize_with_flavor(value, Size::default()).unwrap_or(0)
+    postcard::serialized_size(value).unwrap_or(0)
 }
 
 /// Encodes `value` in [its version](Versioned::version).
@@ -36,10 +36,9 @@ pub fn encode<T: Versioned>(value: &T) -> Bytes {
     // Measured first: a vector that grows is copied again and again. It is room alone, and may be wrong.
     let mut out = Vec::with_capacity(1 + encoded_len(value));
     out.push(value.version());
-    // postcard fails only where a type refuses to serialize or a buffer is full: ours do neither.
-    postcard::to_extend(value, out)
-        .map(Bytes::from)
-        .expect("rows and commands always serialize into a vector")
+    // postcard fails only where a type refuses to serialize: none of ours does.
+    postcard::to_extend(value, &mut out).expect("rows and commands always serialize into a vector");
+    out.into()
 }
 
 /// Decodes what [`encode`] wrote. Trailing bytes are an error: they would be lost silently.
@@ -55,6 +54,11 @@ pub fn decode<T: Versioned>(bytes: &[u8]) -> Result<T> {
 
 /// Decodes `body` to its last byte.
 pub fn whole<T: DeserializeOwned>(body: &[u8]) -> std::result::Result<T, String> {
-    let (value, rest) = postcard::take_from_bytes(body).map_err(|e| e.to_string())?;
+    let (value, rest) = postcard::take_from_bytes(body).map_err(|e| match e {
+        // postcard names its errors and does not word them.
+        DeserializerError::Decode(DecodeError::Pop(_)) => "it ends too early".to_owned(),
+        DeserializerError::Custom(_) => "it holds a value that this binary does not know".to_owned(),
+        other => format!("it is malformed ({other})"),
+    })?;
     if rest.is_empty() { Ok(value) } else { Err(format!("{} bytes are left over", rest.len())) }
 }

@@ -67,44 +67,64 @@ macro_rules! uuid_id {
 
 number_id!(
     /// A node of the site; allocated by a command and never reused.
-    NodeId, u64, "node id"
+    NodeId,
+    u64,
+    "node id"
 );
 number_id!(
     /// A Raft group (shard of the metadata). One group now: [`GroupId::MAIN`].
-    GroupId, u32, "group id"
+    GroupId,
+    u32,
+    "group id"
 );
 number_id!(
     /// The group's own count of applied commands: what outlives a log is counted in it (S9).
-    StateSeq, u64, "state sequence"
+    StateSeq,
+    u64,
+    "state sequence"
 );
 number_id!(
     /// One life of a gateway process on a node, committed before its first chunk (O1).
-    Incarnation, u64, "incarnation"
+    Incarnation,
+    u64,
+    "incarnation"
 );
 number_id!(
     /// A placement group, 0 to 1023: the unit in which chunks are placed and moved.
-    PlacementGroup, u16, "placement group"
+    PlacementGroup,
+    u16,
+    "placement group"
 );
 number_id!(
     /// Number of a part of a blob, 1 to 10,000.
-    PartNumber, u16, "part number"
+    PartNumber,
+    u16,
+    "part number"
 );
 number_id!(
     /// One attempt at writing a part: 64 random bits.
-    Attempt, u64, "attempt"
+    Attempt,
+    u64,
+    "attempt"
 );
 number_id!(
     /// Site time (C4): microseconds since 1970-01-01T00:00:00Z, monotonic, the leader's.
-    SiteTime, i64, "site time"
+    SiteTime,
+    i64,
+    "site time"
 );
 number_id!(
     /// Version of a key-encryption key, from 1.
-    KekVersion, u32, "key version"
+    KekVersion,
+    u32,
+    "key version"
 );
 
 number_id!(
     /// Number of a schema or relation in PostgreSQL's catalogues; never used again.
-    Oid, u32, "object number"
+    Oid,
+    u32,
+    "object number"
 );
 
 impl Oid {
@@ -125,31 +145,38 @@ impl GroupId {
 
 uuid_id!(
     /// A site: one cluster.
-    SiteId, "site id"
+    SiteId,
+    "site id"
 );
 uuid_id!(
     /// A bucket, for ever: deleting and creating a name again gives another one.
-    BucketId, "bucket id"
+    BucketId,
+    "bucket id"
 );
 uuid_id!(
     /// The bytes of one object version (or of one upload under way).
-    BlobId, "blob id"
+    BlobId,
+    "blob id"
 );
 uuid_id!(
     /// The disks of a node: a wiped node comes back with another one.
-    StoreId, "store id"
+    StoreId,
+    "store id"
 );
 uuid_id!(
     /// A table or view, for ever: dropping and creating a name again gives another one.
-    RelationId, "relation id"
+    RelationId,
+    "relation id"
 );
 uuid_id!(
     /// Files that are being written for a commit to come.
-    JobId, "write job id"
+    JobId,
+    "write job id"
 );
 uuid_id!(
     /// Idempotency id of a command (C1).
-    CommandId, "command id"
+    CommandId,
+    "command id"
 );
 
 /// A chunk: up to 4 MiB of ciphertext of one attempt at one part.

@@ -35,7 +35,7 @@ pub use rpc::Rpc;
 pub use secure::{PlainHello, Secure};
 pub use server::Server;
 pub use stream::{Inbound, Outbound};
-pub use tls::{MutualTls, TlsIdentity};
+pub use tls::{MutualTls, TlsIdentity, crypto_provider};
 pub use wire::{FRAME_MAX, PARTS_MAX};
 
 #[cfg(test)]

@@ -73,9 +73,15 @@ fn broken(peer: &dyn Display, why: &dyn Display) -> Error {
     Error::Handshake { peer: peer.to_string(), why: why.to_string() }
 }
 
+/// The cryptography of all TLS here: ring's, which has no post-quantum key exchange (decision 0073).
+#[expect(deprecated, reason = "ring is the only crypto provider")]
+pub fn crypto_provider() -> CryptoProvider {
+    ring::default_provider()
+}
+
 impl Configs {
     fn new(clock: &Arc<dyn Clock>, identity: &TlsIdentity) -> Result<Configs> {
-        let provider: Arc<CryptoProvider> = Arc::new(ring::default_provider());
+        let provider = Arc::new(crypto_provider());
         let time = Arc::new(WallTime(clock.clone()));
         let mut roots = RootCertStore::empty();
         for ca in &identity.ca_der {

@@ -6,25 +6,13 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use s3s::dto::{Metadata, TaggingHeader};
 use s3s::{S3ErrorCode, S3Result};
 
-use crate::fault::{fault, invalid};
+use crate::fault::fault;
 use crate::names;
 
 /// All user metadata of an object together, names and values.
 const METADATA_MAX: usize = 2048;
 /// The values of all other headers that are stored with it, together.
 const SYSTEM_MAX: usize = 8 << 10;
-
-/// Refuses metadata on which s3s 0.14 panics: it takes `=?=` for both ends of an encoded word (RFC 2047).
-pub(crate) fn check_words(headers: &HeaderMap) -> S3Result<()> {
-    for (name, value) in headers.iter().filter(|(name, _)| name.as_str().starts_with("x-amz-meta-")) {
-        let text = std::str::from_utf8(value.as_bytes()).unwrap_or_default().trim();
-        if text.starts_with("=?") && text.ends_with("?=") && text.split_whitespace().any(|word| word == "=?=")
-        {
-            return Err(invalid(format!("The {name} header is wrongly encoded; write =?UTF-8?B?base64?=.")));
-        }
-    }
-    Ok(())
-}
 
 /// Reads what a writer says beside the bytes.
 pub(crate) fn take(

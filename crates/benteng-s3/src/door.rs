@@ -14,7 +14,6 @@ use futures::{FutureExt, StreamExt};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use s3s::service::S3ServiceBuilder;
 use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
@@ -104,9 +103,8 @@ impl S3Door {
         let hosts = Hosts::new(&options.domains).map_err(Error::Domain)?;
         let listener = host.net.listen(&options.listen).await;
         let listener = listener.map_err(|source| Error::Listen { addr: options.listen.clone(), source })?;
-        let mut builder = S3ServiceBuilder::new(Operations::new(objects, tables, options.region.clone()));
-        builder.set_host(hosts.clone());
-        let service = builder.build();
+        let operations = Operations::new(objects, tables, options.region.clone());
+        let service = crate::service::build(operations, hosts.clone());
         let scheme = if options.tls.is_some() { "https" } else { "http" };
         let front =
             Front::new(service, Arc::new(identity), hosts, host.clone(), options.idle_timeout, scheme);

@@ -6,22 +6,25 @@ use benteng_objects::{BODY_RATE_MIN, BodyError, Error};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use s3s::{S3Error, S3ErrorCode};
 
-use crate::names;
+use crate::{names, xml};
 
 /// An error of S3's, with a text for people.
 pub(crate) fn fault(code: S3ErrorCode, message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
+    let mut message: std::borrow::Cow<'static, str> = message.into();
+    // It may quote the request, and s3s prints no document with a control character in it.
+    if message.bytes().any(xml::needs_reference) {
+        message = message.replace(char::is_control, "\u{FFFD}").into();
+    }
     S3Error::with_message(code, message)
 }
 
-/// What a code means that comes without a message, as all do that s3s answers by itself; nothing that XML would need escaped.
+/// What a code means where s3s's stock message says too little or misleads; nothing that XML would need escaped.
 pub(crate) fn message(code: &str) -> Option<&'static str> {
     Some(match code {
         "InvalidBucketName" => {
             "The specified bucket is not valid: a name has 3 to 63 lower-case letters, digits, dots and hyphens."
         }
         "KeyTooLongError" => "Your key is too long: it may have 1024 bytes.",
-        "InvalidURI" => "Couldn't parse the specified URI.",
-        "MethodNotAllowed" => "The specified method is not allowed against this resource.",
         "MissingRequestBodyError" => "Request body is empty.",
         "MalformedXML" => "The XML you provided was not well-formed or did not validate against the schema.",
         "NotImplemented" => "This operation is not implemented; nothing was done.",
@@ -278,6 +281,12 @@ mod tests {
             assert_eq!(seen(&objects(error)), (status, code.to_owned()), "{name}");
         }
         assert_eq!(seen(&sha256_mismatch()), (400, "XAmzContentSHA256Mismatch".to_owned()));
+    }
+
+    #[test]
+    fn a_message_may_quote_anything() {
+        let response = invalid("a\u{1}b").to_http_response().expect("it can be printed");
+        assert_eq!(response.status(), StatusCode::BAD_REQUEST);
     }
 
     #[test]

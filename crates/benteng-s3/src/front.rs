@@ -20,7 +20,6 @@ use crate::body::Intake;
 use crate::call::{Call, Note};
 use crate::checksum;
 use crate::condition::{self, Conditions};
-use crate::described;
 use crate::fault::{self, fault, internal};
 use crate::late::{self, Late};
 use crate::names::{self, Hosts};
@@ -137,7 +136,6 @@ impl Front {
         };
         let has_key = key.is_some_and(|key| !key.is_empty());
         check_operation(&parts, &pairs, has_key).map_err(|e| if anonymous { not_for_nobody() } else { e })?;
-        described::check_words(&parts.headers)?;
         let headers = parts.headers.clone();
         let conditions = Conditions::take(&mut parts.headers)?;
         for name in TAKEN {
@@ -403,19 +401,14 @@ pub(crate) fn error_code(body: &[u8]) -> Option<String> {
     Some(rest.split_once("</Code>")?.0.to_owned())
 }
 
-/// Adds the request id to an error document, and a message where s3s says none, and escapes what XML parsers would change or
-/// refuse: keys may hold any character, and s3s escapes markup only.
+/// Adds the request id to an error document, words it better where we can, and escapes what XML parsers would
+/// change or refuse: keys may hold any character, and s3s escapes only markup and `\r`.
 pub(crate) fn finish_xml(body: Bytes, id: &str) -> Bytes {
     let error = body.ends_with(b"</Error>");
     if !error && !body.iter().copied().any(xml::needs_reference) {
         return body;
     }
-    let said = |part: &[u8]| body.windows(part.len()).any(|at| at == part);
-    let message = if error && !said(b"<Message>") {
-        error_code(&body).and_then(|code| fault::message(&code)).unwrap_or_default()
-    } else {
-        ""
-    };
+    let body = if error { reworded(&body).unwrap_or(body) } else { body };
     let mut out = Vec::with_capacity(body.len() + 128);
     for byte in body {
         if xml::needs_reference(byte) {
@@ -426,12 +419,19 @@ pub(crate) fn finish_xml(body: Bytes, id: &str) -> Bytes {
     }
     if error {
         out.truncate(out.len() - "</Error>".len());
-        if !message.is_empty() {
-            out.extend_from_slice(format!("<Message>{message}</Message>").as_bytes());
-        }
         out.extend_from_slice(format!("<RequestId>{id}</RequestId></Error>").as_bytes());
     }
     out.into()
+}
+
+/// An error document with our message in place of s3s's stock one; `None`: it stays as it is.
+fn reworded(document: &[u8]) -> Option<Bytes> {
+    let code = error_code(document)?;
+    let ours = fault::message(&code)?;
+    let stock = S3ErrorCode::from_bytes(code.as_bytes())?.default_message()?;
+    let stock = stock.replace('"', "&quot;").replace('\'', "&apos;");
+    let text = std::str::from_utf8(document).ok()?;
+    Some(text.replace(&format!("<Message>{stock}</Message>"), &format!("<Message>{ours}</Message>")).into())
 }
 
 /// The document with `lines` as the last elements in it.

@@ -7,14 +7,13 @@ use benteng_objects::BodyError;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use s3s::dto::{CompletedMultipartUpload, CreateBucketConfiguration, Delete};
-use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{Body, S3};
 
 use crate::body::{Chunked, Trailers};
 use crate::condition::{Conditions, parse_range, parse_tags};
 use crate::names::{self, Hosts};
 use crate::sign::ChunkSigner;
-use crate::{checksum, described, front, ops, token, xml};
+use crate::{checksum, described, front, ops, service, token, xml};
 
 pub use signed::signature;
 
@@ -54,9 +53,7 @@ pub fn whole_request(bytes: &[u8]) {
     front::promote(&pairs, &mut parts.headers);
     let has_key =
         parts.uri.path().get(1..).and_then(|p| p.split_once('/')).is_some_and(|(_, k)| !k.is_empty());
-    if front::check_operation(&parts, &pairs, has_key).is_err()
-        || described::check_words(&parts.headers).is_err()
-    {
+    if front::check_operation(&parts, &pairs, has_key).is_err() {
         return;
     }
     if Conditions::take(&mut parts.headers).is_err() {
@@ -70,11 +67,7 @@ pub fn whole_request(bytes: &[u8]) {
     let is_xml = parts.method == Method::POST || parts.method == Method::PUT && !has_key;
     let body = if is_xml { body } else { Bytes::new() };
     parts.headers.insert(http::header::CONTENT_LENGTH, HeaderValue::from(body.len()));
-    let service: S3Service = {
-        let mut builder = S3ServiceBuilder::new(Nothing);
-        builder.set_host(hosts);
-        builder.build()
-    };
+    let service = service::build(Nothing, hosts);
     let answered = futures::executor::block_on(service.call(Request::from_parts(parts, Body::from(body))));
     if let Ok(response) = answered {
         assert!(!response.status().is_success(), "an operation that is not there succeeded");

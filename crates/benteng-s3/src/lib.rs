@@ -4,9 +4,8 @@
 //! `service` -> `ops` (`benteng_identity::authorize`, then `benteng_objects`).
 //! Back: `ops` -> `s3s` (serialising) -> `front` -> `answer` (request id, log, metrics, streaming).
 //!
-//! s3s routes, parses and prints; signatures and bodies never pass through it, because it holds
-//! a whole aws-chunked chunk in memory, answers a broken body with 500, and does not refuse
-//! SigV2 headers or unsigned `x-amz-*` headers.
+//! s3s routes, parses and prints; signatures (`sign` says why) and bodies never pass through it: it holds
+//! a whole signed aws-chunked chunk in memory.
 //!
 //! Not here: who may do what (`benteng-identity`), where bytes go (`benteng-objects`), the
 //! decision on conditions (`benteng_meta::apply`).

@@ -11,6 +11,7 @@ use s3s::{S3ErrorCode, S3Result};
 use time::OffsetDateTime;
 
 use crate::fault::{fault, invalid};
+use crate::xml;
 
 /// What RFC 3986 calls unreserved stays; the rest is encoded.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
@@ -122,6 +123,7 @@ const NOT_YET: &[&str] = &[
     "attributes",
     "cors",
     "encryption",
+    "events",
     "intelligent-tiering",
     "inventory",
     "legal-hold",
@@ -163,6 +165,8 @@ const MAY_BE_EMPTY: &[&str] = &[
     "versionId",
     "x-id",
 ];
+/// Parameters that are no text, beside `max-*`.
+const TYPED: &[&str] = &["fetch-owner", "part-number-marker", "partNumber", "response-expires"];
 
 /// Refuses queries that s3s would take for another operation than the client means: a bare
 /// `?name` that it does not know, it takes for the plain GET, PUT or DELETE (I8).
@@ -175,6 +179,10 @@ pub(crate) fn check_query(method: &Method, pairs: &[(String, String, &str)], has
         if bare || NOT_YET.contains(&name) || has_key && OF_BUCKETS.contains(&name) {
             let message = format!("The sub-resource {name:?} is not implemented here.");
             return Err(fault(S3ErrorCode::NotImplemented, message));
+        }
+        // s3s would quote the value in its error, and then fail to print that.
+        if (name.starts_with("max-") || TYPED.contains(&name)) && value.bytes().any(xml::needs_reference) {
+            return Err(invalid(format!("The value of {name:?} holds a control character.")));
         }
     }
     if has("uploads") && has_key && *method != Method::POST {
@@ -250,6 +258,9 @@ mod tests {
             (Method::PUT, "partNumber=1&uploadId=2", true, Ok(())),
             (Method::GET, "prefix=&delimiter=", false, Ok(())),
             (Method::GET, "partNumber=1", true, Ok(())),
+            (Method::GET, "events=s3:ObjectCreated:*", false, Err("NotImplemented")),
+            (Method::GET, "max-keys=%01", false, Err("InvalidArgument")),
+            (Method::GET, "prefix=%01", false, Ok(())),
             (Method::PUT, "versionId=3", true, Err("InvalidArgument")),
         ] {
             assert_eq!(check(&method, query, key), wanted.map_err(str::to_owned), "{method} ?{query}");

@@ -3,11 +3,25 @@
 use std::sync::Arc;
 
 use benteng_objects::Objects;
+use s3s::config::{S3Config, StaticConfigProvider};
 use s3s::dto::*;
+use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::{S3, S3Request, S3Response, S3Result};
 
 use crate::TableFiles;
+use crate::names::Hosts;
 use crate::ops::Ops;
+
+/// s3s in front of `operations`. Its settings for signatures and bodies mean nothing here: it sees none.
+pub(crate) fn build(operations: impl S3, hosts: Hosts) -> S3Service {
+    let mut config = S3Config::default();
+    // By `x-id=DeleteObject` the abort of an upload would delete the object, whatever else the query says (I8).
+    config.operation_id_routing = false;
+    let mut builder = S3ServiceBuilder::new(operations);
+    builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
+    builder.set_host(hosts);
+    builder.build()
+}
 
 /// The operations that we have.
 pub(crate) struct Operations(Ops);

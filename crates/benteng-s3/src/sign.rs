@@ -1,8 +1,8 @@
 //! Who signed the request: SigV4 by header and by query, SigV2 by query only.
 //!
-//! Done here and not by s3s: the identity is looked up once, unsigned `x-amz-*` headers are
-//! refused, SigV2 by header is refused, and headers that s3s reads too strictly can be mended
-//! once the signature over them is checked.
+//! Done here and not by s3s: the identity is looked up once, SigV2 is taken by query and refused by header,
+//! and headers that s3s reads too strictly can be mended once the signature over them is checked.
+//! Unsigned `x-amz-*` headers are refused.
 //! Source: AWS "Signature Version 4 signing process", "Signing and authenticating REST requests" (V2).
 
 mod canonical; // what is signed, byte for byte

@@ -8,7 +8,7 @@ use s3s::{S3ErrorCode, S3Result};
 use crate::fault::fault;
 
 /// Elements of a document: 10,000 parts with all seven fields, and some to spare. Of the seven bytes of `<Part/>`
-/// s3s makes 160, before anybody is authorized (I7).
+/// s3s makes 280, before anybody is authorized (I7).
 const ELEMENTS_MAX: usize = 81_000;
 
 /// Refuses markup that s3s would misread, or that is too much for it.

@@ -78,9 +78,9 @@ fn show(out: &mut impl Write, table: &Tidy, rows: usize) -> Result<(), Box<dyn E
     let shown: Result<Vec<_>, _> =
         table.rows.columns().iter().map(|column| ArrayFormatter::try_new(column, &options)).collect();
     let shown = shown?;
-    for row in 0..table.places.len().min(rows) {
+    for (row, place) in table.places.iter().enumerate().take(rows) {
         let cells: Vec<String> = shown.iter().map(|column| column.value(row).to_string()).collect();
-        writeln!(out, "    {}: {}", table.places[row], cells.join(" | "))?;
+        writeln!(out, "    {place}: {}", cells.join(" | "))?;
     }
     Ok(())
 }

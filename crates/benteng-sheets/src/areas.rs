@@ -118,7 +118,7 @@ impl Areas {
             return None;
         }
         let number = digits(written);
-        let own = Some(AreaCode(number)).filter(|_| count != 7);
+        let own = (count != 7).then_some(AreaCode(number));
         let around = own.is_some_and(|code| known(&code.within(code.level() - 1)))
             || self.bps.contains_key(&(number / if count == 4 { 100 } else { 1000 }));
         let meant = [own.filter(known), self.bps.get(&number).copied()];

@@ -271,12 +271,12 @@ fn finish(grid: &mut Grid, draft: Draft, budget: &mut Budget) -> Result<Block, T
         let down: Vec<_> = down.map(|span| (span.bottom.min(row + 1000), span.left)).collect();
         for (bottom, column) in down {
             let value = grid.cells[row][column].clone();
-            for below in row + 1..=bottom {
+            for below in grid.cells.iter_mut().take(bottom + 1).skip(row + 1) {
                 if let Value::Text(text) = &value
-                    && grid.cells[below][column].is_empty()
+                    && below[column].is_empty()
                 {
                     budget.copy(text.len())?;
-                    grid.cells[below][column] = value.clone();
+                    below[column] = value.clone();
                 }
             }
         }

@@ -77,7 +77,7 @@ fn separator(text: &str) -> Option<u8> {
     let mut best = (0.0, b',');
     let lines = text[..end].lines().filter(|line| !line.trim().is_empty()).count().max(1);
     // In this order, so that a decimal comma does not win over the separator at equal counts.
-    for candidate in [b'\t', b';', b'|', b','] {
+    for candidate in *b"\t;|," {
         let mut counts = std::collections::BTreeMap::new();
         let mut lines = 0_u32;
         for record in reader(&text[..end], candidate, true).records().flatten() {

@@ -179,6 +179,7 @@ pub(crate) fn apply(
             })
             .collect();
         let mut cells = Vec::with_capacity(places.len() * times);
+        #[expect(clippy::needless_range_loop, reason = "the row is one of several fields")]
         for row in 0..places.len() {
             for column in &of {
                 cells.push(

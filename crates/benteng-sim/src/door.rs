@@ -111,7 +111,7 @@ pub(crate) enum Say {
 
 /// Writes a frame.
 pub(crate) async fn send(stream: &mut dyn Stream, frame: &impl Serialize) -> io::Result<()> {
-    let body = postcard::to_allocvec(frame).map_err(io::Error::other)?;
+    let body = postcard::to_vec(frame).map_err(io::Error::other)?;
     let len = u32::try_from(body.len()).map_err(io::Error::other)?;
     stream.write_all(&len.to_be_bytes()).await?;
     stream.write_all(&body).await?;

@@ -451,7 +451,7 @@ async fn arrived(seen: &Seen, hot: &HotBatches) -> Result<Vec<Value>, Say> {
 }
 
 fn encoded<T: Serialize>(list: &[T]) -> Result<Vec<u8>, Say> {
-    postcard::to_allocvec(list).map_err(failed)
+    postcard::to_vec(list).map_err(failed)
 }
 
 /// A file that the table names: it must be there (L2).

@@ -115,7 +115,7 @@ impl Door {
     /// A place among the sessions; `None`: all are taken.
     pub(crate) fn place(self: &Arc<Door>) -> Option<Place> {
         let free = |n: usize| (n < self.options.max_connections).then_some(n + 1);
-        self.places.fetch_update(Ordering::Relaxed, Ordering::Relaxed, free).ok()?;
+        self.places.try_update(Ordering::Relaxed, Ordering::Relaxed, free).ok()?;
         metrics::gauge!("benteng_sql_sessions").increment(1.0);
         Some(Place(Arc::clone(self)))
     }

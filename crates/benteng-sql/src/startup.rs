@@ -98,6 +98,7 @@ async fn tell(wire: Option<Wire>, peer: SocketAddr, why: NoSession) {
 
 type Begun = (Wire, BTreeMap<String, String>);
 
+#[expect(clippy::result_large_err, reason = "success carries the same wire, once in a connection")]
 async fn first(door: &Arc<Door>, socket: Socket) -> Result<Begun, (Option<Wire>, NoSession)> {
     let mut wire = Wire::new(socket, LOGIN_MESSAGE_MAX);
     let mut plain = true;

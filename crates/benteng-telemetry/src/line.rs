@@ -109,7 +109,7 @@ struct Reader {
 
 impl Reader {
     fn utf16(&mut self, wide: &[u8], order: fn([u8; 2]) -> u16) {
-        let units = wide.chunks_exact(2).map(|pair| order([pair[0], pair[1]]));
+        let units = wide.as_chunks().0.iter().map(|&pair| order(pair));
         match char::decode_utf16(units).collect::<Result<String, _>>() {
             Ok(text) => self.text(&text),
             Err(_) => self.out.refuse(1, "the text begins as UTF-16 but is none; send UTF-8"),

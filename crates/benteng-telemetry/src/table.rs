@@ -79,12 +79,27 @@ macro_rules! plain {
         }
     };
 }
-plain!(/// Whole numbers.
-    Integer, Int64Builder, i64, Int64);
-plain!(/// Numbers.
-    Float, Float64Builder, f64, Float64);
-plain!(/// Yes or no.
-    Flag, BooleanBuilder, bool, Boolean);
+plain!(
+    /// Whole numbers.
+    Integer,
+    Int64Builder,
+    i64,
+    Int64
+);
+plain!(
+    /// Numbers.
+    Float,
+    Float64Builder,
+    f64,
+    Float64
+);
+plain!(
+    /// Yes or no.
+    Flag,
+    BooleanBuilder,
+    bool,
+    Boolean
+);
 
 macro_rules! lists {
     ($(#[$about:meta])* $name:ident, $builder:ident, $cell:ty, $type:ident) => {
@@ -106,10 +121,20 @@ macro_rules! lists {
         }
     };
 }
-lists!(/// Lists of numbers.
-    Floats, Float64Builder, f64, Float64);
-lists!(/// Lists of whole numbers.
-    Integers, Int64Builder, i64, Int64);
+lists!(
+    /// Lists of numbers.
+    Floats,
+    Float64Builder,
+    f64,
+    Float64
+);
+lists!(
+    /// Lists of whole numbers.
+    Integers,
+    Int64Builder,
+    i64,
+    Int64
+);
 
 macro_rules! texts {
     ($(#[$about:meta])* $name:ident, $life:lifetime, $cell:ty, $push:expr) => {

@@ -104,7 +104,7 @@ pub(crate) fn again(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
     match name.split_once('_').map_or(name, |(first, _)| first) {
         "payload" => through::<WirePayload, EntryPayload>(bytes),
         "append" => through::<WireAppend, AppendEntriesRequest<Types>>(bytes),
-        "appended" => through::<WireAppended, StreamAppendResult<Types>>(bytes),
+        "appended" => through::<WireAppended, AppendResult<Types>>(bytes),
         "transfer" => through::<WireTransfer, TransferLeaderRequest<Types>>(bytes),
         "snapshot" => through::<WireSnapshotMeta, SnapshotMeta>(bytes),
         "install" => plain::<WireInstall>(bytes),
@@ -120,7 +120,11 @@ pub(crate) fn again(name: &str, bytes: &[u8]) -> Result<Vec<u8>, String> {
         "terms" => plain::<WireTerms>(bytes),
         "history" => plain::<WireHistory>(bytes),
         "log" => through::<WireLogId, LogId>(bytes),
-        "vote" if name == "vote_request" => through::<WireVoteRequest, VoteRequest<Types>>(bytes),
+        "vote" if name == "vote_request" => {
+            let wire = codec::decode::<WireVoteRequest>(bytes).map_err(|e| e.to_string())?;
+            let leader = wire.vote.term.checked_sub(1).map(|term| WireVote { term, ..vote() });
+            Ok(codec::encode(&WireVoteRequest::from(&wire.for_voter(leader))).to_vec())
+        }
         "vote" if name == "vote_response" => through::<WireVoteResponse, VoteResponse<Types>>(bytes),
         "vote" => through::<WireVote, Vote>(bytes),
         other => Err(format!("nobody reads {other}")),

@@ -29,7 +29,7 @@ fn year() -> Validity {
 #[test]
 fn a_stored_ca_opens_under_its_root_only() {
     let (ca, stored) = made();
-    let bytes = postcard::to_stdvec(&stored).unwrap();
+    let bytes = postcard::to_vec(&stored).unwrap();
     let read: StoredCa = postcard::from_bytes(&bytes).unwrap();
     assert_eq!(read, stored);
     let again = SiteCa::open(&root(7), &read).unwrap();

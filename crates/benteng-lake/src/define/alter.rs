@@ -237,7 +237,7 @@ fn shift(field: &mut NestedField, by: i32) {
     field.id += by;
     let within = |inner: &mut NestedFieldRef| shift(Arc::make_mut(inner), by);
     match field.field_type.as_mut() {
-        Type::Primitive(_) => {}
+        Type::Primitive(_) | Type::Variant(_) => {}
         Type::List(list) => within(&mut list.element_field),
         Type::Map(map) => {
             within(&mut map.key_field);

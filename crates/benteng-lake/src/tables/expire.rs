@@ -34,8 +34,8 @@ impl Kept {
 
     /// As a table's properties say it.
     fn of(metadata: &TableMetadata) -> Result<Kept> {
-        let properties = metadata.table_properties()?;
-        Ok(Kept { age: properties.max_snapshot_age_ms, least: properties.min_snapshots_to_keep })
+        let properties = metadata.table_properties();
+        Ok(Kept { age: properties.max_snapshot_age_ms()?, least: properties.min_snapshots_to_keep()? })
     }
 }
 

@@ -328,7 +328,7 @@ fn packed(arrived: &[Arrived]) -> Result<Bytes> {
         );
         return Err(Error::BadArgument(why));
     }
-    Ok(lz4_flex::compress_prepend_size(&plain).into())
+    Ok(lz4_flex::block::compress_prepend_size(&plain).into())
 }
 
 /// The rows of a batch but for those of requests that were stored before.
@@ -339,7 +339,7 @@ async fn unpacked(file: &File, batch: &HotBatchRow) -> Result<RecordBatch> {
     if size.is_none_or(|size| usize::try_from(size).is_ok_and(|size| size > BATCH_MAX)) {
         return Err(bad("their length".to_owned()));
     }
-    let plain = lz4_flex::decompress_size_prepended(&packed).map_err(|e| bad(e.to_string()))?;
+    let plain = lz4_flex::block::decompress_size_prepended(&packed).map_err(|e| bad(e.to_string()))?;
     let read = || StreamReader::try_new(Cursor::new(plain), None)?.next().transpose();
     let rows = read().map_err(|e| bad(e.to_string()))?.ok_or_else(|| bad("there are none".to_owned()))?;
     if batch.skipped.is_empty() {

@@ -103,6 +103,10 @@ pub(crate) fn field_id(field: &Field) -> Option<i32> {
 fn data_type(of: &Type) -> Result<DataType> {
     Ok(match of {
         Type::Primitive(primitive) => self::primitive(primitive)?,
+        Type::Variant(_) => {
+            let instead = "keep JSON in a column of type string";
+            return Err(Error::NotSupported { what: "a column of type variant".into(), instead });
+        }
         Type::Struct(inner) => DataType::Struct(fields(inner)?),
         Type::List(list) => DataType::List(named(&list.element_field, "element")?),
         Type::Map(map) => {

@@ -56,7 +56,7 @@ impl fmt::Display for ETag {
         // A page of a listing shows a thousand: one piece of text, not sixteen.
         const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let mut text = [0; 32];
-        for (pair, byte) in text.chunks_exact_mut(2).zip(self.md5) {
+        for (pair, byte) in text.as_chunks_mut::<2>().0.iter_mut().zip(self.md5) {
             pair.copy_from_slice(&[DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]);
         }
         f.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)?;

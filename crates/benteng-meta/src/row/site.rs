@@ -276,7 +276,7 @@ mod tests {
     #[test]
     fn a_clock_of_the_first_version_is_read_with_queues_that_begin_at_their_first_key() {
         let fields = (StateSeq(7), SiteTime(11), 3_u64, 2_u64, 1_u64);
-        let old = postcard::to_extend(&fields, vec![1]).expect("it fits a vector");
+        let old = postcard::to_vec(&(1_u8, fields)).expect("it fits a vector");
         let expected = ClockRow {
             seq: StateSeq(7),
             now: SiteTime(11),

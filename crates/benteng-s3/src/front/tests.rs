@@ -9,7 +9,6 @@ use benteng_objects::{BodyError, Error};
 use hyper_util::rt::TokioIo;
 use ring::hmac;
 use s3s::dto::{GetObjectInput, GetObjectOutput, PutObjectInput, PutObjectOutput};
-use s3s::service::S3ServiceBuilder;
 use s3s::{S3, S3Request, S3Response};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
@@ -22,18 +21,31 @@ fn xml_is_escaped_and_errors_carry_the_request_id() {
         ("<a>ü\t</a>", "<a>ü\t</a>"),
         ("<Error><Code>X</Code></Error>", "<Error><Code>X</Code><RequestId>ID</RequestId></Error>"),
         (
-            "<Error><Code>InvalidURI</Code></Error>",
-            "<Error><Code>InvalidURI</Code><Message>Couldn't parse the specified URI.</Message><RequestId>ID</RequestId></Error>",
-        ),
-        (
-            "<Error><Code>InvalidURI</Code><Message>m</Message></Error>",
-            "<Error><Code>InvalidURI</Code><Message>m</Message><RequestId>ID</RequestId></Error>",
+            "<Error><Code>NotImplemented</Code><Message>m</Message></Error>",
+            "<Error><Code>NotImplemented</Code><Message>m</Message><RequestId>ID</RequestId></Error>",
         ),
     ] {
         assert_eq!(finish_xml(Bytes::from(body), "ID"), wanted);
     }
     assert_eq!(error_code(b"<?xml?><Error><Code>NoSuchKey</Code>").as_deref(), Some("NoSuchKey"));
     assert_eq!(error_code(b"<ListBucketResult>"), None);
+}
+
+#[test]
+fn errors_without_a_text_of_ours_still_have_a_message() {
+    for (code, wanted) in [
+        (S3ErrorCode::InvalidBucketName, "3 to 63"),
+        (S3ErrorCode::KeyTooLongError, "1024 bytes"),
+        (S3ErrorCode::NotImplemented, "nothing was done"),
+        (S3ErrorCode::InvalidURI, "parse the specified URI"),
+        (S3ErrorCode::MethodNotAllowed, "<Message>"),
+        (S3ErrorCode::MissingRequestBodyError, "<Message>Request body is empty."),
+        (S3ErrorCode::MalformedXML, "<Message>The XML you provided"),
+    ] {
+        let document = finish_xml(render(code.into()).body().bytes().expect("it is held whole"), "ID");
+        let text = String::from_utf8_lossy(&document);
+        assert!(text.contains(wanted) && text.matches("<Message>").count() == 1, "{text}");
+    }
 }
 
 #[test]
@@ -131,8 +143,8 @@ fn connect(fake: Fake) -> DuplexStream {
 }
 
 fn connect_on(host: Host, fake: impl S3) -> DuplexStream {
-    let service = S3ServiceBuilder::new(fake).build();
     let hosts = Hosts::new(&["localhost".into()]).expect("it is a host name");
+    let service = crate::service::build(fake, hosts.clone());
     let idle = Duration::from_millis(300);
     let front = Arc::new(Front::new(service, Arc::new(OneKey), hosts, host, idle, "http"));
     let (near, far) = tokio::io::duplex(64 << 10);

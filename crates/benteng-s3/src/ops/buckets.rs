@@ -9,6 +9,7 @@ use http::HeaderValue;
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result};
 
+use super::lines::listing;
 use super::{Ops, check_wishes, owner, page};
 use crate::call::Call;
 use crate::fault::{self, denied, fault, invalid};
@@ -41,7 +42,7 @@ impl Ops {
             }
             Err(e) => return Err(fault::objects(e)),
         }
-        Ok(S3Response::new(CreateBucketOutput { location: Some(format!("/{name}")) }))
+        Ok(S3Response::new(CreateBucketOutput { bucket_arn: None, location: Some(format!("/{name}")) }))
     }
 
     pub(crate) async fn head_bucket(
@@ -110,7 +111,7 @@ impl Ops {
             owner: Some(owner(&call.who.name)),
             prefix: req.input.prefix.clone(),
         };
-        let mut response = S3Response::new(output);
+        let mut response = listing(&call, &output)?;
         response.headers.insert(http::header::CONTENT_TYPE, HeaderValue::from_static("application/xml"));
         Ok(response)
     }
@@ -139,6 +140,7 @@ impl Ops {
                 }
                 *after = Some(bucket.name.clone());
                 out.push(Bucket {
+                    bucket_arn: None,
                     bucket_region: Some(self.region.clone()),
                     creation_date: Some(names::timestamp(bucket.created)),
                     name: Some(bucket.name),

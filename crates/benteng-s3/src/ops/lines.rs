@@ -5,11 +5,28 @@ use std::io::Write;
 
 use benteng_meta::ObjectRow;
 use benteng_meta::ids::SiteTime;
+use s3s::xml::{SerializeContent, Serializer};
+use s3s::{S3Response, S3Result};
 
+use crate::call::Call;
+use crate::fault::internal;
+use crate::front::finish_xml;
 use crate::{checksum, names, xml};
 
 /// Most lines are shorter, with their keys: a page that outgrows its room is copied.
 const LINE_BYTES: usize = 384;
+
+/// Prints the elements of a listing before the lines that the call has, and leaves s3s an empty one to put around
+/// them: it answers 500 where a key, a prefix or a marker holds a control character.
+pub(super) fn listing<T: SerializeContent + Default>(call: &Call, output: &T) -> S3Result<S3Response<T>> {
+    let mut elements = Vec::new();
+    let printed = output.serialize_content(&mut Serializer::new(&mut elements));
+    printed.map_err(|e| internal(&format!("a listing could not be printed: {e}")))?;
+    let mut lines = call.take_lines();
+    lines.splice(..0, finish_xml(elements.into(), "").iter().copied());
+    call.answer_lines(lines);
+    Ok(S3Response::new(T::default()))
+}
 
 /// `Contents` elements, one after the other.
 pub(super) struct Lines(Vec<u8>);
@@ -70,6 +87,7 @@ impl Lines {
                 b'&' => "&amp;",
                 b'\'' => "&apos;",
                 b'"' => "&quot;",
+                b'\r' => "&#13;",
                 _ if xml::needs_reference(byte) => "",
                 _ => continue,
             };
@@ -114,10 +132,8 @@ mod tests {
     use benteng_meta::{ChecksumKind, ETag};
     use proptest::prelude::*;
     use s3s::dto;
-    use s3s::xml::Serializer;
 
     use super::*;
-    use crate::front::finish_xml;
 
     proptest! {
         #[test]

@@ -10,7 +10,7 @@ use benteng_objects::{ListAfter, ListOptions, Page};
 use s3s::dto::*;
 use s3s::{S3Request, S3Response, S3Result};
 
-use super::lines::Lines;
+use super::lines::{Lines, listing};
 use super::{Ops, encodes, page};
 use crate::call::Call;
 use crate::fault::{self, invalid};
@@ -44,7 +44,7 @@ impl Ops {
         let options = ListOptions { prefix, delimiter, after, limit: usize::try_from(max).unwrap_or(0) };
         let found = self.page(&call, &input.bucket, options, encode, true).await?;
         let shown = |text: Option<String>| text.map(|text| show(&text, encode).into_owned());
-        Ok(S3Response::new(ListObjectsOutput {
+        let output = ListObjectsOutput {
             name: Some(input.bucket),
             prefix: shown(Some(input.prefix.unwrap_or_default())),
             marker: shown(Some(input.marker.unwrap_or_default())),
@@ -56,7 +56,8 @@ impl Ops {
             delimiter: shown(input.delimiter.filter(|text| !text.is_empty())),
             encoding_type: input.encoding_type,
             request_charged: None,
-        }))
+        };
+        listing(&call, &output)
     }
 
     pub(crate) async fn list_v2(
@@ -83,7 +84,7 @@ impl Ops {
         let found = self.page(&call, &input.bucket, options, encode, owners).await?;
         let next = found.next.as_deref().map(|line| token::make(&input.bucket, line));
         let shown = |text: Option<String>| text.map(|text| show(&text, encode).into_owned());
-        Ok(S3Response::new(ListObjectsV2Output {
+        let output = ListObjectsV2Output {
             name: Some(input.bucket),
             prefix: shown(Some(input.prefix.unwrap_or_default())),
             max_keys: Some(max),
@@ -98,7 +99,8 @@ impl Ops {
             encoding_type: input.encoding_type,
             start_after: shown(input.start_after.filter(|text| !text.is_empty())),
             request_charged: None,
-        }))
+        };
+        listing(&call, &output)
     }
 
     /// Finds the page, and hands its objects over to the answer.

@@ -7,6 +7,7 @@ use benteng_objects::{ListedPart, Page, UploadLine, UploadOptions};
 use s3s::dto::*;
 use s3s::{S3ErrorCode, S3Request, S3Response, S3Result};
 
+use super::lines::listing;
 use super::{Ops, check_wishes, encodes, encrypted, etag, owner, page, signed};
 use crate::call::Call;
 use crate::checksum::{self, set_checksum};
@@ -85,7 +86,7 @@ impl Ops {
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
         let call = Call::of(&req, "CompleteMultipartUpload", Some(&req.input.bucket))?;
         let input = req.input;
-        // Before anything is waited for: a list of empty parts is twenty times as large as its XML (I7).
+        // Before anything is waited for: a list of empty parts is forty times as large as its XML (I7).
         let parts = listed_parts(input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default());
         let bucket = self.object(&call, Action::PutObject, &input.bucket, &input.key).await?;
         let (upload, parts) = (upload_id(&input.upload_id)?, parts?);
@@ -238,7 +239,7 @@ impl Ops {
         };
         let next = folded.last.filter(|_| folded.more);
         let common = |prefix: String| CommonPrefix { prefix: Some(shown(prefix)) };
-        Ok(S3Response::new(ListMultipartUploadsOutput {
+        let output = ListMultipartUploadsOutput {
             bucket: Some(input.bucket),
             common_prefixes: Some(folded.common.into_iter().map(common).collect()),
             delimiter: input.delimiter.filter(|text| !text.is_empty()).map(shown),
@@ -252,7 +253,8 @@ impl Ops {
             request_charged: None,
             upload_id_marker: input.upload_id_marker,
             uploads: Some(folded.uploads.into_iter().map(upload).collect()),
-        }))
+        };
+        listing(&call, &output)
     }
 
     /// A page of uploads with keys folded at the delimiter. Each group costs one look at most, whatever it holds.
@@ -434,6 +436,18 @@ pub(crate) fn listed_parts(listed: Vec<CompletedPart>) -> S3Result<Vec<ListedPar
         let tag = part.e_tag.as_ref().ok_or_else(malformed)?;
         // A tag that we never gave is a part that is not there.
         let etag = tag.value().parse().map_err(|_| fault::rejected(&Rejection::InvalidPart(number)))?;
+        let unknown = [
+            &part.checksum_md5,
+            &part.checksum_sha512,
+            &part.checksum_xxhash3,
+            &part.checksum_xxhash64,
+            &part.checksum_xxhash128,
+        ];
+        if unknown.iter().any(|sum| sum.is_some()) {
+            // It would pass for checked.
+            let message = "The checksum of a part must be CRC32, CRC32C, CRC64NVME, SHA1 or SHA256.";
+            return Err(fault(S3ErrorCode::MalformedXML, message));
+        }
         let checksum = checksum::of_fields([
             part.checksum_crc32.as_ref(),
             part.checksum_crc32c.as_ref(),

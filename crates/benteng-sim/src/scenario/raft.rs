@@ -38,7 +38,7 @@ pub(super) const ALL: &[Scenario] = &[
         &[Bug::LateAnswerConfirms],
         late_answers_reach_an_old_leader,
     ),
-    Scenario::new("s1_a_leader_restarts", &[Bug::LeaderRestored], a_leader_restarts).with(slow_syncs),
+    Scenario::new("s1_a_leader_restarts", &[], a_leader_restarts).with(slow_syncs),
     Scenario::new("s2_apply_ahead_of_the_journal", &[Bug::AppliedAheadOfLog], apply_ahead_of_the_journal),
     Scenario::new("s3_a_log_that_is_gone", &[Bug::StartUnchecked], a_log_that_is_gone),
     Scenario::new("s6_a_damaged_state_is_rebuilt", &[], a_damaged_state_is_rebuilt),

@@ -129,7 +129,7 @@ impl Templates {
 
     /// The state as bytes, without what waits.
     pub fn save(&self) -> Vec<u8> {
-        postcard::to_stdvec(&(VERSION, &self.domains)).expect("maps and numbers always serialise into memory")
+        postcard::to_vec(&(VERSION, &self.domains)).expect("maps and numbers always serialise into memory")
     }
 
     /// Reads what [`save`](Self::save) wrote.

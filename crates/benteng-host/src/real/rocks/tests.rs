@@ -92,7 +92,7 @@ const FLUSHED: u64 = 37;
 async fn write_until_killed(path: &Path) {
     let store = RocksKv::open(path, &small()).expect("opens");
     let mut said = fs::File::create(path.with_extension("said")).expect("creates");
-    for n in 1_u64.. {
+    for n in 1..u64::MAX {
         let mut batch = put("position", n.to_string());
         batch.put(format!("k{}", n % 50), vec![n as u8; 5000]);
         batch.delete(format!("k{}", (n + 25) % 50));

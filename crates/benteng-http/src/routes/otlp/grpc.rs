@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn callers_wait_as_long_as_they_say_within_a_minute() {
         let check = |text: &str, expected: Duration| {
-            let value = HeaderValue::from_str(text).expect("test values are visible");
+            let value = HeaderValue::from_bytes(text.as_bytes()).expect("no control characters");
             let headers = HeaderMap::from_iter([(header::HeaderName::from_static("grpc-timeout"), value)]);
             assert_eq!(patience(&headers), expected, "{text}");
         };

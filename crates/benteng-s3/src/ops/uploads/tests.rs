@@ -38,6 +38,10 @@ fn part_lists_are_checked_before_anything_is_asked() {
         (vec![], "MalformedXML"),
         (vec![part(Some(1), Some(tag))], "fine"),
         (vec![part(None, Some(tag))], "MalformedXML"),
+        (
+            vec![CompletedPart { checksum_sha512: Some("x".into()), ..part(Some(1), Some(tag)) }],
+            "MalformedXML",
+        ),
         (vec![part(Some(1), None)], "MalformedXML"),
         (vec![part(Some(0), Some(tag))], "InvalidArgument"),
         (vec![part(Some(10_001), Some(tag))], "InvalidArgument"),
