@@ -194,7 +194,7 @@ fn object_response(got: Got) -> Response {
     headers.insert(header::CONTENT_LENGTH, HeaderValue::from(got.size));
     let mut text = |name: HeaderName, value: &str| {
         // What a header cannot carry is left out rather than bent.
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             headers.insert(name, value);
         }
     };
