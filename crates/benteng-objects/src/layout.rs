@@ -34,16 +34,20 @@ impl Layout {
 }
 
 /// Nodes to ask for a chunk, best first: those that do `well`, this one before others; among equals the
-/// chunk's number decides, so that readers of a large object spread over its holders.
+/// chunk's id decides, so that the chunks of a large object, and many small objects, spread over their holders.
 pub(crate) fn order_for_reading(
     mut holders: Vec<NodeId>,
     chunk: ChunkId,
     me: NodeId,
     well: impl Fn(NodeId) -> bool,
 ) -> Vec<NodeId> {
-    let spread = usize::try_from(chunk.sequence).unwrap_or(0) % holders.len().max(1);
+    // It takes no turn: the node behind it would get two.
+    let own = holders.iter().position(|node| *node == me).map(|at| holders.remove(at));
+    let turn = usize::from(ChunkId { sequence: 0, ..chunk }.placement_group().0);
+    let spread = turn.wrapping_add(usize::try_from(chunk.sequence).unwrap_or(0)) % holders.len().max(1);
     holders.rotate_left(spread);
-    holders.sort_by_cached_key(|node| (!well(*node), *node != me));
+    holders.splice(..0, own);
+    holders.sort_by_cached_key(|node| !well(*node));
     holders
 }
 
@@ -51,25 +55,34 @@ pub(crate) fn order_for_reading(
 mod tests {
     use super::*;
 
+    fn chunk(attempt: u64, sequence: u32) -> ChunkId {
+        ChunkId { blob: BlobId::default(), part: PartNumber(1), attempt: Attempt(attempt), sequence }
+    }
+
+    fn order(chunk: ChunkId, me: u64, down: u64) -> Vec<u64> {
+        let holders = vec![NodeId(1), NodeId(2), NodeId(3)];
+        let order = order_for_reading(holders, chunk, NodeId(me), |node| node != NodeId(down));
+        order.iter().map(|node| node.0).collect()
+    }
+
     #[test]
     fn readers_ask_themselves_first_and_last_who_does_not_do_well() {
-        let chunk = |sequence| ChunkId {
-            blob: BlobId::default(),
-            part: PartNumber(1),
-            attempt: Attempt(1),
-            sequence,
+        let orders = |me, down| {
+            let mut orders = [0, 1].map(|sequence| order(chunk(1, sequence), me, down));
+            orders.sort();
+            orders
         };
-        let holders = vec![NodeId(1), NodeId(2), NodeId(3)];
-        let order = |sequence, me, down| {
-            order_for_reading(holders.clone(), chunk(sequence), NodeId(me), |node| node != NodeId(down))
-                .iter()
-                .map(|node| node.0)
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(order(0, 3, 9), [3, 1, 2]);
-        assert_eq!(order(1, 3, 9), [3, 2, 1]);
-        assert_eq!(order(0, 1, 1), [2, 3, 1]);
-        assert_eq!(order(0, 9, 1), [2, 3, 1]);
-        assert_eq!(order_for_reading(vec![], chunk(7), NodeId(1), |_| true), vec![]);
+        assert_eq!(orders(3, 9), [[3, 1, 2], [3, 2, 1]]);
+        assert_eq!(orders(1, 1), [[2, 3, 1], [3, 2, 1]]);
+        assert_eq!(orders(9, 1).map(|order| order[2]), [1, 1]);
+        assert_eq!(order_for_reading(vec![], chunk(1, 7), NodeId(1), |_| true), vec![]);
+    }
+
+    /// Found by `i7_a_crowd_reads_from_peers`: one peer was asked for all of them.
+    #[test]
+    fn objects_of_one_chunk_spread_over_the_peers() {
+        let share = |me, peer| (0..600).filter(|n| order(chunk(*n, 0), me, me)[0] == peer).count();
+        assert!([2, 3].iter().all(|peer| (250..350).contains(&share(1, *peer))), "of a holder");
+        assert!([1, 2, 3].iter().all(|peer| (150..250).contains(&share(9, *peer))), "of another node");
     }
 }
