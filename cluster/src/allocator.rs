@@ -4,8 +4,8 @@
 //! Test builds keep it all the same: under libfaketime, which sets the clocks of nodes in tests, jemalloc asks for the time
 //! before the library can answer, and waits for ever.
 
-// Cargo would call them unused in a test build.
-#[cfg(debug_assertions)]
+// Cargo would call them unused. Only in unit tests: to name them is to link their `malloc`.
+#[cfg(all(test, debug_assertions))]
 use {tikv_jemalloc_ctl as _, tikv_jemallocator as _};
 
 #[cfg(not(debug_assertions))]
