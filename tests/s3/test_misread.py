@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import urllib.parse
+import urllib.request
 
 import pytest
 
@@ -138,8 +139,27 @@ def test_i8_the_name_that_a_client_gives_an_operation_decides_nothing(raw, clien
 
 def test_control_characters_in_listings_are_no_internal_error(raw, client, bucket):
     client.put_object(Bucket=bucket, Key="a\x01/k", Body=b"")
-    client.create_multipart_upload(Bucket=bucket, Key="a\x01/k")
+    upload = client.create_multipart_upload(Bucket=bucket, Key="a\x01/k")["UploadId"]
     for path, query in [(bucket, "delimiter=%2F"), (bucket, "delimiter=%2F&list-type=2"), (bucket, "uploads"), ("", "prefix=a%01")]:
         answer = raw.request("GET", f"/{path}", query)
         assert answer.status == 200 and b">a&#x1;" in answer.body, answer
     says(raw.request("GET", f"/{bucket}", "max-keys=%01"), 400, "InvalidArgument")
+    # botocore asks for uploads without an encoding, and calls what XML 1.0 does not allow a 500.
+    client.abort_multipart_upload(Bucket=bucket, Key="a\x01/k", UploadId=upload)
+
+
+def test_stored_headers_come_back_though_they_are_not_ascii(raw, site, bucket):
+    said = {"content-type": 'text/csv; name="ü"', "content-disposition": 'attachment; filename="ü.csv"'}
+    signed, _, _ = raw.sign("PUT", f"/{bucket}/k", headers={**said, "content-length": 0})
+    # Signed as UTF-8, and `Raw` sends and reads Latin-1.
+    sent = {name: value.encode().decode("latin-1") for name, value in signed.items()}
+    assert raw.send("PUT", f"/{bucket}/k", sent).status == 200
+    for method in ("GET", "HEAD"):
+        answer = raw.request(method, f"/{bucket}/k")
+        assert [answer.headers[name] for name in said] == [sent[name] for name in said], answer
+    wished = raw.request("GET", f"/{bucket}/k", "response-content-disposition=%C3%A9")
+    assert wished.headers["content-disposition"].encode("latin-1") == "é".encode(), wished
+    url = f"{site['BENTENG_ADMIN_URL']}/admin/v1/buckets/{bucket}/object?key=k"
+    request = urllib.request.Request(url, headers={"authorization": f"Bearer {site['BENTENG_ADMIN_TOKEN']}"})
+    with urllib.request.urlopen(request, timeout=60) as answer:
+        assert answer.headers["content-type"] == sent["content-type"]
