@@ -6,7 +6,7 @@
 //! vote, inside Raft, and the two of them are a majority of three (`docs/decisions/0008-a-question-vouches.md`). A
 //! leader that reads asks one other voter for its vote. Where two are not enough, it asks all.
 //!
-//! Raft's own ReadIndex is not used: it takes an answer that was long on its way for one to a later message
+//! Raft's own ReadIndex is not used: it once took an answer that was long on its way for one to a later message
 //! (`docs/decisions/0023-only-votes-confirm-a-leader.md`).
 
 use std::collections::BTreeSet;
@@ -252,8 +252,8 @@ async fn ask_all(inner: &Inner) -> WireReadIndex {
 
 /// Confirms with a quorum that this node leads.
 async fn confirm(inner: &Inner) -> WireReadIndex {
-    if planted(Bug::LeaseRead) || planted(Bug::LateAnswerConfirms) {
-        return confirm_by_raft(inner).await;
+    if planted(Bug::LeaseRead) {
+        return confirm_by_lease(inner).await;
     }
     let (me, patient) = (inner.me, inner.raft.wait(Some(ASK)));
     let deposed = patient.metrics(move |now| now.current_leader != Some(me), "another node leads");
@@ -287,10 +287,9 @@ fn refusal(inner: &Inner) -> WireReadIndex {
     }
 }
 
-/// Planted bugs only.
-async fn confirm_by_raft(inner: &Inner) -> WireReadIndex {
-    let policy = if planted(Bug::LeaseRead) { ReadPolicy::LeaseRead } else { ReadPolicy::ReadIndex };
-    match timeout(&*inner.host.clock, ASK, inner.raft.get_read_linearizer(policy)).await {
+/// Only as a planted bug.
+async fn confirm_by_lease(inner: &Inner) -> WireReadIndex {
+    match timeout(&*inner.host.clock, ASK, inner.raft.get_read_linearizer(ReadPolicy::LeaseRead)).await {
         Ok(Ok(linearizer)) if inner.clock.is_sampled() => WireReadIndex::Index {
             index: linearizer.read_log_id().index() + 1,
             now: inner.clock.now(&*inner.host.clock),

@@ -69,8 +69,6 @@ bugs! {
     VouchersVoteIgnored = "S1",
     /// A leader takes the question of a node without a vote for half a majority.
     AnybodyVouches = "S1",
-    /// A leader is confirmed by answers that were given before the read came, as openraft's own ReadIndex lets it be.
-    LateAnswerConfirms = "S1",
     /// Entries count as appended before they are durable.
     AppendUnsynced = "S1",
     /// A vote is kept in memory only.
@@ -197,6 +195,8 @@ bugs! {
     JointStays = "S8",
     /// A learner that is down gets the vote of a node that runs.
     AbsentGetsVote = "S8",
+    /// A leader that has given its vote away stays in office.
+    LearnerLeadsOn = "S8",
     /// What one node has committed alone is answered as soon as three are to vote.
     VotesCountAsCopies = "S8",
     /// A snapshot leaves the state's own sequence behind.

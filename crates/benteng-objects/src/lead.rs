@@ -112,7 +112,9 @@ async fn keep_members(core: &Core, site: &SiteRow, nodes: &BTreeMap<NodeId, Node
         nodes.iter().map(|(node, row)| (*node, row.doors.rpc.clone())).collect();
     // Half way from one voter to three, all three vote, and the first is still needed for everything.
     let halfway = now.joint && !planted(Bug::JointStays);
-    if wanted.voters == now.voters && wanted.learners == now.learners && !halfway {
+    // The only voter has no heir until it has given its vote away.
+    let is_voteless = !now.voters.contains(&core.me) && !planted(Bug::LearnerLeadsOn);
+    if wanted.voters == now.voters && wanted.learners == now.learners && !halfway && !is_voteless {
         return Ok(());
     }
     let heirs: Vec<NodeId> =

@@ -95,13 +95,14 @@ fn status_names(stage: &mut Stage, asked: u64, hung: u64) -> Played {
     Ok(())
 }
 
-/// For more heartbeats than a connection has places.
+/// For more heartbeats than a connection has places. Those of a new leader wait for the disk, which must store its vote.
 fn a_disk_hangs_for_minutes(stage: &mut Stage) -> Played {
-    let (leader, one, _) = stage.followers()?;
+    let (leader, one, other) = stage.followers()?;
     stage.machine(one)?.disk.stall(Duration::from_secs(560));
     stage.put(leader, "macet", 1, 100)?;
+    stage.make_leader(other)?;
     stage.ms(550_000)?;
-    status_names(stage, leader, one)?;
+    status_names(stage, other, one)?;
     let hung = stage.node(one)?;
     stage.until("the node serves again", 30, |_| hung.ready().is_ok())?;
     stage.converges()
@@ -208,9 +209,16 @@ fn far_and_slow(stage: &mut Stage) -> Played {
 
 /// Somebody else's download fills the routers' queues, under a site that has nothing to write for a while.
 fn queues_fill(stage: &mut Stage) -> Played {
-    let (_, one, _) = stage.followers()?;
+    let (leader, one, _) = stage.followers()?;
     stage.put(one, "kunci", 700, BYTES)?;
+    let before = stage.count("rpc_link_dropped");
     round_trips_take(stage, 400);
+    // While they fill nothing arrives, for longer than the leader waits for one vote.
+    stage.ms(20)?;
+    stage.reads(leader, "kunci", 700)?;
+    if stage.count("rpc_link_dropped") > before {
+        broken!("S1: a connection was dropped while the queues filled");
+    }
     stays_calm(stage)?;
     stage.put_many(one, 0..4, BYTES)
 }

@@ -36,6 +36,8 @@ pub(super) const ALL: &[Scenario] = &[
     ),
     Scenario::new("s8_the_leader_is_drained_and_removed", &[], the_leader_is_drained_and_removed)
         .with(small_log),
+    Scenario::new("s8_the_only_voter_is_drained", &[Bug::LearnerLeadsOn], the_only_voter_is_drained)
+        .with(two),
     Scenario::new(
         "o2_a_superseded_gateway_is_refused_by_every_store",
         &[],
@@ -219,6 +221,18 @@ fn the_leader_is_drained_and_removed(stage: &mut Stage) -> Played {
         stage.reads(by, &format!("kunci-{n}"), 700 + n)?;
     }
     stage.converges()
+}
+
+/// Found by `test_s8_the_only_node_gets_new_hardware`: the vote went to the second node, and the office stayed.
+fn the_only_voter_is_drained(stage: &mut Stage) -> Played {
+    stage.put(1, "kunci", 700, 20_000)?;
+    stage.propose(1, Command::SetNodeState { node: NodeId(1), state: NodeState::Draining })??;
+    stage.until("S8: who has the only vote leads", 30, |stage| {
+        stage.site.node(2).is_some_and(|node| node.group().is_leader())
+    })?;
+    stage.reads(1, "kunci", 700)?;
+    stage.put(2, "kunci", 701, 20_000)?;
+    stage.reads(1, "kunci", 701)
 }
 
 /// A second process runs as node `one`: whatever the first one still writes is refused, and it notices.

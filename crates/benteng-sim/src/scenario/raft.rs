@@ -33,11 +33,7 @@ pub(super) const ALL: &[Scenario] = &[
         &[Bug::AnybodyVouches],
         an_old_leader_and_a_node_without_a_vote,
     ),
-    Scenario::new(
-        "s1_late_answers_reach_an_old_leader",
-        &[Bug::LateAnswerConfirms],
-        late_answers_reach_an_old_leader,
-    ),
+    Scenario::new("s1_late_answers_reach_an_old_leader", &[], late_answers_reach_an_old_leader),
     Scenario::new("s1_a_leader_restarts", &[], a_leader_restarts).with(slow_syncs),
     Scenario::new("s2_apply_ahead_of_the_journal", &[Bug::AppliedAheadOfLog], apply_ahead_of_the_journal),
     Scenario::new("s3_a_log_that_is_gone", &[Bug::StartUnchecked], a_log_that_is_gone),
