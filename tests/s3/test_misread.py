@@ -144,8 +144,9 @@ def test_control_characters_in_listings_are_no_internal_error(raw, client, bucke
         answer = raw.request("GET", f"/{path}", query)
         assert answer.status == 200 and b">a&#x1;" in answer.body, answer
     says(raw.request("GET", f"/{bucket}", "max-keys=%01"), 400, "InvalidArgument")
-    # botocore asks for uploads without an encoding, and calls what XML 1.0 does not allow a 500.
+    # botocore asks for uploads without an encoding, and calls what XML 1.0 does not allow a 500. Nor can DeleteObjects name the key.
     client.abort_multipart_upload(Bucket=bucket, Key="a\x01/k", UploadId=upload)
+    client.delete_object(Bucket=bucket, Key="a\x01/k")
 
 
 def test_stored_headers_come_back_though_they_are_not_ascii(raw, site, bucket):
@@ -157,8 +158,9 @@ def test_stored_headers_come_back_though_they_are_not_ascii(raw, site, bucket):
     for method in ("GET", "HEAD"):
         answer = raw.request(method, f"/{bucket}/k")
         assert [answer.headers[name] for name in said] == [sent[name] for name in said], answer
-    wished = raw.request("GET", f"/{bucket}/k", "response-content-disposition=%C3%A9")
-    assert wished.headers["content-disposition"].encode("latin-1") == "é".encode(), wished
+        wished = raw.request(method, f"/{bucket}/k", "response-content-disposition=%C3%A9")
+        assert wished.headers["content-disposition"].encode("latin-1") == "é".encode(), wished
+    says(raw.request("GET", f"/{bucket}/k", "response-content-disposition=a%0D%0Ab"), 400, "InvalidArgument")
     url = f"{site['BENTENG_ADMIN_URL']}/admin/v1/buckets/{bucket}/object?key=k"
     request = urllib.request.Request(url, headers={"authorization": f"Bearer {site['BENTENG_ADMIN_TOKEN']}"})
     with urllib.request.urlopen(request, timeout=60) as answer:

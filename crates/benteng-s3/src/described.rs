@@ -2,11 +2,11 @@
 
 use benteng_meta::{Described, SystemHeaders};
 use http::header::{CONTENT_ENCODING, EXPIRES};
-use http::{HeaderMap, HeaderName, HeaderValue};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue};
 use s3s::dto::{Metadata, TaggingHeader};
 use s3s::{S3ErrorCode, S3Result};
 
-use crate::fault::fault;
+use crate::fault::{fault, invalid};
 use crate::names;
 
 /// All user metadata of an object together, names and values.
@@ -108,6 +108,47 @@ pub(crate) fn put(system: SystemHeaders, headers: &mut HeaderMap) {
         // They came as header values; what would not go out again did not come in.
         if let Some(value) = value.and_then(|value| HeaderValue::from_bytes(value.as_bytes()).ok()) {
             headers.insert(name, value);
+        }
+    }
+}
+
+/// Headers that a reader wants to see instead of the stored ones: the parameters `response-*` of a GET or HEAD.
+#[derive(Clone)]
+pub(crate) struct Overrides(HeaderMap);
+
+impl Overrides {
+    /// The header that a parameter stands for.
+    pub(crate) fn header(parameter: &str) -> Option<HeaderName> {
+        match parameter.strip_prefix("response-")? {
+            "cache-control" => Some(http::header::CACHE_CONTROL),
+            "content-disposition" => Some(http::header::CONTENT_DISPOSITION),
+            "content-encoding" => Some(CONTENT_ENCODING),
+            "content-language" => Some(http::header::CONTENT_LANGUAGE),
+            "content-type" => Some(http::header::CONTENT_TYPE),
+            "expires" => Some(EXPIRES),
+            _ => None,
+        }
+    }
+
+    /// Leaves those of a query with its request. Errors: `InvalidArgument` for a value that no header can carry.
+    pub(crate) fn take(pairs: &[(String, String, &str)], request: &mut Extensions) -> S3Result<()> {
+        let mut wanted = HeaderMap::new();
+        for (name, value, _) in pairs {
+            let Some(header) = Overrides::header(name) else { continue };
+            let value = HeaderValue::from_bytes(value.as_bytes())
+                .map_err(|_| invalid(format!("The value of {name} is not a header value.")))?;
+            wanted.insert(header, value);
+        }
+        if !wanted.is_empty() {
+            request.insert(Overrides(wanted));
+        }
+        Ok(())
+    }
+
+    /// Puts those of a request on its answer.
+    pub(crate) fn put(request: &Extensions, headers: &mut HeaderMap) {
+        if let Some(Overrides(wanted)) = request.get() {
+            headers.extend(wanted.clone());
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use benteng_host::{Busy, Fut, Host, Seat, random_array, timeout};
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt};
-use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, HOST, SERVER};
+use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, EXPECT, EXPIRES, HOST, SERVER};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use hyper::body::Incoming;
@@ -20,6 +20,7 @@ use crate::body::Intake;
 use crate::call::{Call, Note};
 use crate::checksum;
 use crate::condition::{self, Conditions};
+use crate::described::Overrides;
 use crate::fault::{self, fault, internal};
 use crate::late::{self, Late};
 use crate::names::{self, Hosts};
@@ -141,7 +142,10 @@ impl Front {
         for name in TAKEN {
             parts.headers.remove(name);
         }
-        parts.uri = without_signature(&parts.uri, &pairs)?;
+        if matches!(parts.method, Method::GET | Method::HEAD) {
+            Overrides::take(&pairs, &mut parts.extensions)?;
+        }
+        parts.uri = for_s3s(&parts.uri, &pairs)?;
         let origin = format!("{}://{named}", self.scheme);
         let (intake, note) = (Arc::clone(intake), Arc::clone(note));
         let call =
@@ -373,11 +377,13 @@ fn is_signature(name: &str) -> bool {
     )
 }
 
-/// The path and query without what s3s would check once more.
-pub(crate) fn without_signature(uri: &Uri, pairs: &[(String, String, &str)]) -> S3Result<Uri> {
+/// The path and query without what s3s would check once more. Of the overrides it sees only the date: it refuses texts
+/// that are not ASCII, as file names are.
+pub(crate) fn for_s3s(uri: &Uri, pairs: &[(String, String, &str)]) -> S3Result<Uri> {
     let kept: Vec<&str> = pairs
         .iter()
         .filter(|(name, _, _)| !is_signature(&name.to_ascii_lowercase()))
+        .filter(|(name, _, _)| Overrides::header(name).is_none_or(|header| header == EXPIRES))
         .map(|(_, _, raw)| *raw)
         .collect();
     let path = uri.path();

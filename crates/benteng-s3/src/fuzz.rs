@@ -62,7 +62,7 @@ pub fn whole_request(bytes: &[u8]) {
     for name in front::TAKEN {
         parts.headers.remove(name);
     }
-    let Ok(uri) = front::without_signature(&parts.uri, &pairs) else { return };
+    let Ok(uri) = front::for_s3s(&parts.uri, &pairs) else { return };
     parts.uri = uri;
     let is_xml = parts.method == Method::POST || parts.method == Method::PUT && !has_key;
     let body = if is_xml { body } else { Bytes::new() };

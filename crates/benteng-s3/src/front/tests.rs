@@ -77,7 +77,7 @@ fn the_signature_is_gone_and_the_rest_stays_as_it_was() {
         "/b//k%2F..?X-Amz-Signature=s&partNumber=1&uploadId=a%2Bb&Expires=3".parse().expect("a URI");
     let query = uri.query().unwrap_or_default().to_owned();
     let pairs = names::query_pairs(&query).expect("it decodes");
-    let got = without_signature(&uri, &pairs).expect("it stays a URI");
+    let got = for_s3s(&uri, &pairs).expect("it stays a URI");
     assert_eq!(got.to_string(), "/b//k%2F..?partNumber=1&uploadId=a%2Bb");
 }
 

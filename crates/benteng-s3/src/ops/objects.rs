@@ -11,6 +11,7 @@ use super::{Ops, check_key, check_version, check_wishes, encrypted, etag, signed
 use crate::call::Call;
 use crate::checksum::{self, set_checksum};
 use crate::condition::parse_tags;
+use crate::described::Overrides;
 use crate::fault::{self, fault, invalid};
 use crate::{described, names, tables};
 
@@ -50,9 +51,7 @@ impl Ops {
         let mut headers = HeaderMap::new();
         let wants_sum = input.checksum_mode.is_some_and(|mode| mode.as_str() == ChecksumMode::ENABLED);
         describe(&got, wants_sum, &mut headers);
-        for (name, value) in overrides(&req.uri)? {
-            headers.insert(name, value);
-        }
+        Overrides::put(&req.extensions, &mut headers);
         let (length, range) = served(&got);
         call.answer_with(got.body);
         let out = GetObjectOutput {
@@ -78,9 +77,7 @@ impl Ops {
         let mut headers = HeaderMap::new();
         let wants_sum = input.checksum_mode.is_some_and(|mode| mode.as_str() == ChecksumMode::ENABLED);
         describe(&got, wants_sum, &mut headers);
-        for (name, value) in overrides(&req.uri)? {
-            headers.insert(name, value);
-        }
+        Overrides::put(&req.extensions, &mut headers);
         let (length, range) = served(&got);
         if range.is_some() {
             call.answer_partial();
@@ -246,25 +243,4 @@ fn describe(got: &Got, wants_sum: bool, headers: &mut HeaderMap) {
         set(checksum::header(sum.kind), checksum::show(sum));
         set("x-amz-checksum-type", checksum::type_name(sum.composite.is_some()).as_str().to_owned());
     }
-}
-
-/// `response-*` parameters: headers that the client wants to see instead.
-fn overrides(uri: &http::Uri) -> S3Result<Vec<(HeaderName, HeaderValue)>> {
-    let mut out = Vec::new();
-    for (name, value, _) in names::query_pairs(uri.query().unwrap_or_default())? {
-        let known = matches!(
-            name.as_str(),
-            "response-content-type"
-                | "response-content-language"
-                | "response-expires"
-                | "response-cache-control"
-                | "response-content-disposition"
-                | "response-content-encoding"
-        );
-        if let Some(header) = name.strip_prefix("response-").filter(|_| known) {
-            let pair = HeaderName::try_from(header).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
-            out.push(pair.ok_or_else(|| invalid(format!("The value of {name} is not a header value.")))?);
-        }
-    }
-    Ok(out)
 }
