@@ -2,20 +2,17 @@
 //!
 //! Bodies of some KiB come and go by the thousand a second: glibc's allocator joins and splits its free memory for each.
 //! Test builds keep it all the same: under libfaketime, which sets the clocks of nodes in tests, jemalloc asks for the time
-//! before the library can answer, and waits for ever.
+//! before the library can answer, and waits for ever. Unit tests have jemalloc, so that what only a release runs is compiled
+//! before there is one.
 
-// Cargo would call them unused. Only in unit tests: to name them is to link their `malloc`.
-#[cfg(all(test, debug_assertions))]
-use {tikv_jemalloc_ctl as _, tikv_jemallocator as _};
-
-#[cfg(not(debug_assertions))]
+#[cfg(any(test, not(debug_assertions)))]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// Hands all pages that are free back to the system. By itself each arena keeps them for ten seconds.
 ///
 /// Source: jemalloc(3), `arena.<i>.dirty_decay_ms`; `arena.<i>.purge` takes unsafe code to call.
-#[cfg(not(debug_assertions))]
+#[cfg(any(test, not(debug_assertions)))]
 pub(crate) fn purge() {
     use tikv_jemalloc_ctl::{Access, AsName, arenas};
 
@@ -27,5 +24,5 @@ pub(crate) fn purge() {
 }
 
 /// glibc's is not asked.
-#[cfg(debug_assertions)]
+#[cfg(all(debug_assertions, not(test)))]
 pub(crate) fn purge() {}
