@@ -62,6 +62,10 @@ pub fn whole_request(bytes: &[u8]) {
     for name in front::TAKEN {
         parts.headers.remove(name);
     }
+    let reads = matches!(parts.method, Method::GET | Method::HEAD);
+    if reads && described::Overrides::take(&pairs, &mut parts.extensions).is_err() {
+        return;
+    }
     let Ok(uri) = front::for_s3s(&parts.uri, &pairs) else { return };
     parts.uri = uri;
     let is_xml = parts.method == Method::POST || parts.method == Method::PUT && !has_key;
