@@ -35,6 +35,12 @@ const STALL_MIN: Duration = Duration::from_millis(10);
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// Header, tag, seal and padding of most records.
 const RECORD_ROOM: usize = 192;
+/// What a file system writes at least.
+const BLOCK_BYTES: u64 = 4096;
+/// What a thin virtual disk allocates at once: the default of qcow2 and of LVM's thin pools.
+const CLUSTER_BYTES: u64 = 64 << 10;
+/// From this length on a batch is large.
+const LARGE_BYTES_MIN: u64 = 1 << 20;
 
 /// What the writer is asked.
 pub(crate) enum Request {
@@ -418,15 +424,20 @@ fn is_bulk(body: &Body) -> bool {
     matches!(body, Body::Raw(_)) && body.len() > SMALL_BYTES_MAX
 }
 
-/// Zeros behind a small batch that begins a block. To write only a part of it, the system would first have to read the
-/// rest from the device, unless the page cache has it. `limit`: where the segment ends.
+/// Zeros behind a batch that begins a block. To write only a part of it, the system would first have to read the rest from
+/// the device, unless the page cache has it; and a virtual disk may do so with a cluster (decision 0074). Batches between
+/// small and large gain nothing. `limit`: where the segment ends.
 fn rest_of_block(batch: Range<u64>, limit: u64) -> Option<Bytes> {
-    static BLOCK: [u8; 4096] = [0; 4096];
-    let block = BLOCK.len() as u64;
+    static ZEROS: [u8; CLUSTER_BYTES as usize] = [0; _];
+    let block = match batch.end - batch.start {
+        ..=SMALL_BYTES_MAX => BLOCK_BYTES,
+        LARGE_BYTES_MIN.. => CLUSTER_BYTES,
+        _ => return None,
+    };
     let end = batch.end.next_multiple_of(block);
-    let is_wanted = end - batch.start >= block && batch.end - batch.start <= SMALL_BYTES_MAX;
-    let n = usize::try_from(end - batch.end).ok().filter(|n| *n > 0 && is_wanted && end <= limit)?;
-    Some(Bytes::from_static(&BLOCK[..n]))
+    let is_wanted = end - batch.start >= block && end <= limit;
+    let n = usize::try_from(end - batch.end).ok().filter(|n| *n > 0 && is_wanted)?;
+    Some(Bytes::from_static(&ZEROS[..n]))
 }
 
 /// What a checkpoint carries of a body.
@@ -451,5 +462,15 @@ mod tests {
         assert_eq!(zeros(4096..8192, 8192), None);
         assert_eq!(zeros(4096..4112, 8000), None, "the file must not grow");
         assert_eq!(zeros(4096..4112 + SMALL_BYTES_MAX, 1 << 20), None);
+    }
+
+    #[test]
+    fn a_large_batch_fills_the_cluster_that_it_begins_within_its_segment() {
+        let zeros = |batch, limit| rest_of_block(batch, limit).map(|zeros| zeros.len());
+        assert_eq!(zeros(16..(1 << 20) + 16, 8 << 20), Some(65_520));
+        assert_eq!(zeros(4096..(4 << 20) + 65_520, 8 << 20), Some(16));
+        assert_eq!(zeros(4096..4 << 20, 8 << 20), None);
+        assert_eq!(zeros(32..(1 << 20) + 16, 8 << 20), None, "it is not large");
+        assert_eq!(zeros(16..(1 << 20) + 16, (1 << 20) + 8192), None, "the file must not grow");
     }
 }

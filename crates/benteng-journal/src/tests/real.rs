@@ -1,8 +1,14 @@
 //! The same journal on the machine's own disk: what the test machine assumes, holds there.
 
-use super::{STORE, append, body_of, small, tags};
+use std::sync::Arc;
+
+use benteng_host::real::RealDisk;
+use benteng_host::{Host, Source};
+use bytes::Bytes;
+
+use super::{ENTRY, STORE, append, body_of, small, tags};
 use crate::table::OPEN_FILES_MAX;
-use crate::{Journal, NoCipher, Release};
+use crate::{Body, Journal, NoCipher, Options, Record, Release};
 
 #[tokio::test]
 async fn the_real_disk_keeps_recycles_and_replays() {
@@ -15,7 +21,7 @@ async fn the_real_disk_keeps_recycles_and_replays() {
             Ok(())
         };
         let dir = folder.path().join("journal");
-        let cipher = std::sync::Arc::new(NoCipher);
+        let cipher = Arc::new(NoCipher);
         let opened = Journal::open(host.clone(), dir, STORE, small(), cipher, &mut visit).await;
         let (journal, opened) = opened.expect("opens");
         assert_eq!(opened.fresh, boot == 0);
@@ -34,6 +40,41 @@ async fn the_real_disk_keeps_recycles_and_replays() {
     }
 }
 
+/// Large batches go past the page cache, zeros and all, and the next batch begins in the midst of that (decision 0074).
+#[tokio::test]
+async fn i1_a_batch_leaves_the_block_that_it_shares_with_a_large_one_as_it_is() {
+    const MIB: u32 = 1 << 20;
+    // Where this test was built: a temporary directory may be in memory, and know no direct I/O.
+    let program = std::env::current_exe().expect("has a name");
+    let folder = tempfile::tempdir_in(program.parent().expect("lies somewhere")).expect("a directory");
+    let host = Host { disk: Arc::new(RealDisk::direct()), ..benteng_host::real::host() };
+    let options = Options { segment_bytes: u64::from(8 * MIB + 20_000), ..small() };
+    let open = async || {
+        let (dir, cipher) = (folder.path().to_owned(), Arc::new(NoCipher));
+        Journal::open(host.clone(), dir, STORE, options.clone(), cipher, &mut |_| Ok(()))
+            .await
+            .expect("opens")
+    };
+    let (journal, _) = open().await;
+    let mut written = Vec::new();
+    // The first two end so near to their segment's end that no zeros fit.
+    let lens = [4 * MIB + 1024, 4 * MIB + 1024, MIB, 100, MIB + 1, 70_000, 2 * MIB, 200_000, MIB, MIB, 1];
+    for (len, fill) in lens.into_iter().zip(1..) {
+        let body = Bytes::from(vec![fill; len as usize]);
+        let record = Record { kind: ENTRY, tag: Bytes::new(), body: Body::Raw(vec![body.clone()]) };
+        let places = journal.submit(vec![record]).await.expect("runs").await.expect("is durable");
+        written.push((places[0], len, body));
+    }
+    journal.close().await.expect("closes");
+    let (journal, _) = open().await;
+    for (place, len, body) in written {
+        for source in [Source::Device, Source::Nearest] {
+            let read = journal.read_range(place, 0, len, source).await.expect("reads");
+            assert!(*read == *body, "{len} bytes at {place:?}, from {source:?}");
+        }
+    }
+}
+
 /// Found by reading: every segment that a process had written kept its descriptor, 4,096 for each TiB.
 #[tokio::test]
 #[expect(clippy::disallowed_methods, reason = "it counts the descriptors of this process")]
@@ -45,7 +86,7 @@ async fn i7_files_of_full_segments_are_closed_and_still_read() {
         let named = all.filter_map(|descriptor| descriptor.path().read_link().ok());
         named.filter(|path| path.starts_with(&dir) && path.extension().is_some_and(|e| e == "seg")).count()
     };
-    let (host, cipher) = (benteng_host::real::host(), std::sync::Arc::new(NoCipher));
+    let (host, cipher) = (benteng_host::real::host(), Arc::new(NoCipher));
     let opened = Journal::open(host, dir.clone(), STORE, small(), cipher, &mut |_| Ok(())).await;
     let (journal, _) = opened.expect("opens");
     let mut places = Vec::new();
