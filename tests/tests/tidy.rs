@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// Floors of the crates: an import points down, never up or sideways.
 const FLOORS: &[(&str, u32)] = &[
@@ -148,6 +149,23 @@ fn imports_point_to_lower_floors() {
         breaches.push(format!("{name} is gone: take it out of FLOORS"));
     }
     none(&breaches);
+}
+
+/// Each crate that the workspace builds along these `edges`, with its features.
+fn crates_along(edges: &str) -> BTreeSet<String> {
+    let mut tree = Command::new(std::env::var_os("CARGO").expect("tests are run by cargo"));
+    tree.args(["tree", "--frozen", "--workspace", "--prefix=none", "--format={p} {f}", "--edges", edges]);
+    let said = tree.current_dir(root()).output().expect("cargo runs");
+    assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
+    String::from_utf8_lossy(&said.stdout).lines().map(|line| line.replace(" (*)", "")).collect()
+}
+
+/// Else `tools/sim`, `tools/fuzz` and `tools/mixed` compile that crate again, and all above it: DataFusion, as a rule.
+#[test]
+fn builds_without_tests_have_the_features_of_those_with_them() {
+    let (without, with) = (crates_along("normal,build"), crates_along("normal,build,dev"));
+    let breach = |one| format!("{one}: tests give it more features; name it with them in tests/Cargo.toml");
+    none(&without.difference(&with).map(breach).collect::<Vec<_>>());
 }
 
 #[test]
