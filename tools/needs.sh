@@ -56,6 +56,15 @@ need_cargo_tool() {
   rm -rf "$BENTENG_CACHE/tools/target"
 }
 
+# copy_dependencies FOLDER: a new target folder begins with what tools/test has compiled. Not with our own crates: they
+# are most of the bytes, and whoever needs a folder of its own compiles them otherwise.
+copy_dependencies() {
+  [ ! -d "$1/debug" ] && [ -d "$CARGO_TARGET_DIR/debug/build" ] || return 0
+  mkdir -p "$1/debug/build"
+  find "$CARGO_TARGET_DIR/debug/build" -mindepth 1 -maxdepth 1 ! -name 'benteng*' \
+    -exec cp -a --reflink=auto --target-directory="$1/debug/build" {} +
+}
+
 # Clients of the tests and of benches/lake, pinned. One folder per list, so that a change of the list never meets a run
 # that still uses the old one.
 VENV="$BENTENG_CACHE/venv-$(sha256sum "$(dirname "${BASH_SOURCE[0]}")/../tests/requirements.txt" | cut -c1-12)"
