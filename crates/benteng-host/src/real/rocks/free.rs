@@ -71,7 +71,7 @@ impl Held {
     }
 
     /// Goes on with the oldest merged table whose number is `below` that, for about `budget` bytes. Returns how many it has
-    /// read; `None`: no such table waits.
+    /// read; `None`: no such table waits. One that still has its own name does not: see [`unname_merged`].
     pub(super) fn catch_up(&self, below: u64, budget: u64) -> io::Result<Option<u64>> {
         let mut reading = self.reading();
         let merged = self.merged()?;
@@ -175,6 +175,13 @@ impl Held {
     }
 }
 
+/// Takes their own names from the merged tables that nobody reads any more. If the last who did was a lookup, RocksDB
+/// leaves them until its next flush: neither listed nor waiting for their last reading.
+/// Source: RocksDB 11.8, `DBImpl::CleanupSuperVersion` and `DBImpl::EnableFileDeletions`.
+pub(super) fn unname_merged(db: &DB) -> io::Result<()> {
+    db.disable_file_deletions().and_then(|()| db.enable_file_deletions()).map_err(io_error)
+}
+
 /// The tables that `db` is made of now: their bytes, by number.
 pub(super) fn listed(db: &DB) -> io::Result<BTreeMap<u64, u64>> {
     let tables = db.live_files().map_err(io_error)?;
@@ -193,8 +200,10 @@ fn parse(path: &Path) -> Option<(u64, &str)> {
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::FileExt;
+    use std::sync::{Barrier, Once};
 
     use bytes::Bytes;
+    use rocksdb::{DBCompressionType, MergeOperands, Options};
 
     use super::*;
     use crate::real::rocks::{RocksKv, RocksOptions};
@@ -288,5 +297,43 @@ mod tests {
         drop(store);
         let store = RocksKv::open(dir.path(), &RocksOptions::default()).expect("opens");
         assert_eq!(store.get(b"m").expect("reads"), Some(value));
+    }
+
+    /// Found by `tools/nemesis singles`, seed 1071: a scrub ended well, and the damage was told a flush later.
+    #[test]
+    fn i4_a_scrub_reads_a_table_that_was_merged_during_a_lookup() {
+        let dir = tempfile::tempdir().expect("tests have a temporary directory");
+        let meeting = Arc::new((Once::new(), Barrier::new(2)));
+        let (inside, mut options) = (meeting.clone(), Options::default());
+        options.create_if_missing(true);
+        options.set_compression_type(DBCompressionType::None);
+        // Runs within a lookup, which so lasts from one meeting to the next.
+        options.set_merge_operator_associative(
+            "waits",
+            move |_: &[u8], _: Option<&[u8]>, _: &MergeOperands| {
+                inside.0.call_once(|| (0..2).for_each(|_| _ = inside.1.wait()));
+                Some(Vec::new())
+            },
+        );
+        let (db, held) = (DB::open(&options, dir.path()).expect("opens"), Held::new(dir.path()));
+        for _ in 0..2 {
+            db.put("a", [7; 1000]).and_then(|()| db.flush()).expect("writes");
+        }
+        held.take(&db);
+        let first = listed(&db).expect("lists").into_keys().next().expect("there is a table");
+        db.merge("z", "").expect("writes");
+        std::thread::scope(|threads| {
+            threads.spawn(|| db.get("z").expect("reads"));
+            meeting.1.wait();
+            db.compact_range(Some("a"), Some("b"));
+            meeting.1.wait();
+        });
+        assert!(!listed(&db).expect("lists").contains_key(&first), "it is merged");
+        let file = File::options().write(true).open(held.path(first, OWN)).expect("it has its own name");
+        file.write_all_at(&[6], 500).expect("writes");
+
+        verify::read_again(&db, &held, None, u64::MAX).expect("what the store lists is sound");
+        assert_eq!(held.reading().damaged, 1);
+        assert!(!held.path(first, OWN).exists() && !held.path(first, HELD).exists());
     }
 }

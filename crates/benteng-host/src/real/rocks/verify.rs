@@ -14,7 +14,7 @@ use bytes::{Buf, Bytes};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use rocksdb::DB;
 
-use super::free::{Held, OWN, listed, path_of};
+use super::free::{Held, OWN, listed, path_of, unname_merged};
 use super::manifest::{self, CURRENT, End};
 use super::table;
 use crate::Verified;
@@ -62,6 +62,9 @@ pub(super) fn read_again(db: &DB, held: &Held, after: Option<&[u8]>, budget: u64
     };
     let budget = budget.max(1);
     let mut bytes = read_tables(db, &tables, &mut left, budget)?;
+    if bytes < budget {
+        unname_merged(db)?;
+    }
     while bytes < budget {
         match held.catch_up(left.tables.end, budget - bytes)? {
             Some(read) => (bytes, left.merged) = (bytes + read, left.merged + read),
