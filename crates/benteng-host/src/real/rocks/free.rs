@@ -317,7 +317,8 @@ mod tests {
         );
         let (db, held) = (DB::open(&options, dir.path()).expect("opens"), Held::new(dir.path()));
         for _ in 0..2 {
-            db.put("a", [7; 1000]).and_then(|()| db.flush()).expect("writes");
+            ["a", "b"].iter().try_for_each(|key| db.put(key, [7; 1000])).expect("writes");
+            db.flush().expect("flushes");
         }
         held.take(&db);
         let first = listed(&db).expect("lists").into_keys().next().expect("there is a table");
