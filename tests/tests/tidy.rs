@@ -155,7 +155,7 @@ fn imports_point_to_lower_floors() {
 fn crates_along(edges: &str) -> BTreeSet<String> {
     let mut tree = Command::new(std::env::var_os("CARGO").expect("tests are run by cargo"));
     tree.args(["tree", "--frozen", "--workspace", "--prefix=none", "--format={p} {f}", "--edges", edges]);
-    let said = tree.current_dir(root()).output().expect("cargo runs");
+    let said = tree.arg("--color=never").current_dir(root()).output().expect("cargo runs");
     assert!(said.status.success(), "{}", String::from_utf8_lossy(&said.stderr));
     String::from_utf8_lossy(&said.stdout).lines().map(|line| line.replace(" (*)", "")).collect()
 }
