@@ -7,10 +7,14 @@ from pathlib import Path
 from .site import CACHE, Site
 
 
+def target() -> Path:
+    """Where `tools/up` builds."""
+    return Path(os.environ.get("CARGO_TARGET_DIR") or os.environ.get("BENTENG_TARGET") or CACHE / "target").resolve()
+
+
 def binary() -> Path:
     """The release build: BENTENG_BINARY, else where `tools/up` leaves it."""
-    target = Path(os.environ.get("CARGO_TARGET_DIR") or os.environ.get("BENTENG_TARGET") or CACHE / "target")
-    found = Path(os.environ.get("BENTENG_BINARY") or target / "release" / "benteng")
+    found = Path(os.environ.get("BENTENG_BINARY") or target() / "release" / "benteng")
     if not found.exists():
         raise SystemExit(f"{found} is not there; build it: cargo build --release -p benteng")
     return found.resolve()

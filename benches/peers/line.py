@@ -4,7 +4,7 @@ import json
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -35,9 +35,9 @@ LINES = {line.name: line for line in (
 )}
 
 
-def warm(bench: Path, site: Site) -> None:
+def warm(bench: Path, site: Site, lines: Iterable[Line]) -> None:
     """Some requests that nobody measures: a system may make its volumes when the first object comes."""
-    for line in LINES.values():
+    for line in lines:
         for op in ("put", "delete"):
             if said := run(bench, site, line, op, "warm/", 60, "--requests", str(2 * line.clients))["errors"]:
                 print(f"{site.name} warms up: {said}", file=sys.stderr)

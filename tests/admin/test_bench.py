@@ -3,6 +3,8 @@
 import json
 import os
 import subprocess
+import time
+from pathlib import Path
 
 
 def bench(binary, site, *words, code=0, **env):
@@ -51,3 +53,28 @@ def test_commits_of_this_machine_are_counted(binary, site, tmp_path):
     line = bench(binary, site, "commit", "--dir", str(tmp_path), "--seconds", "1", "--concurrency", "8")
     assert line["commits"] > 0 and line["commits_per_sync"] > 0 and line["p50_ms"] <= line["p99_ms"]
     assert list(tmp_path.iterdir()) == [], "nothing is left behind"
+
+
+def front(path, length):
+    with path.open("rb") as file:
+        return file.read(length)
+
+
+def test_the_yardstick_keeps_three_copies_and_authenticates_what_it_reads(binary, site, tmp_path):
+    with subprocess.Popen([Path(binary).with_name("benteng-bare"), tmp_path], stdout=subprocess.PIPE, text=True) as bare:
+        try:
+            words = ["s3", "--endpoint", bare.stdout.readline().strip(), "--concurrency", "2", "--requests", "4", "--keep"]
+            report = bench(binary, site, *words, "--size", "8MiB", "--ops", "put,get", "--verify")
+            assert [line["requests"] for line in report["operations"]] == [4, 4]
+            copies = [tmp_path / name for name in "123"]
+            until = time.monotonic() + 60
+            while len({front(copy, 32 << 20) for copy in copies}) > 1:
+                assert time.monotonic() < until, "the third copy follows the answer"
+                time.sleep(0.1)
+            for copy in copies:
+                with copy.open("r+b") as file:
+                    file.write(bytes(16))
+            assert bench(binary, site, *words, "--size", "8MiB", "--ops", "get", code=1)["operations"][0]["errors"] == 1
+            assert "status 501" in bench(binary, site, *words, "--size", "5KiB", "--ops", "put", code=1)["errors"][0]
+        finally:
+            bare.kill()

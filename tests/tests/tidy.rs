@@ -35,6 +35,8 @@ const FLOORS: &[(&str, u32)] = &[
     ("benteng-tests", 9),
     // Sees every crate that parses, and is used by tests and tools alone.
     ("benteng-fuzz", 9),
+    // A yardstick of the benchmarks: it shares no code with what it measures.
+    ("benteng-bare", 0),
 ];
 
 /// Imports within a floor that are meant.
