@@ -31,8 +31,8 @@ WHILE_DOWN = 0.15
 OBJECTS = 40
 HEAL_MAX = 120.0
 DAMAGE = re.compile(rb"damage|[cC]orrupt|unreadable|move it aside|join --replace")
-# docs/formats.md: a segment's first block, and magic, lengths and life in the 64 bytes before each record.
-BLOCK, RECORD = 4096, struct.Struct("<4s2xHI4x12s36x")
+# docs/formats.md: a segment's first block, and magic, kind, lengths and life in the 64 bytes before each record.
+BLOCK, RECORD, CLAIM = 4096, struct.Struct("<4sBxHI4x12s36x"), 0x82
 
 
 def run(binary, folder, options, draw):
@@ -79,12 +79,14 @@ def stretches(file, bodies):
         yield range(BLOCK)
     at, first = BLOCK, None
     while len(head := os.pread(file.fileno(), RECORD.size, at)) == RECORD.size:
-        magic, tag, body, life = RECORD.unpack(head)
+        magic, kind, tag, body, life = RECORD.unpack(head)
         first = first or life
         if magic != b"BJR1" or life != first:
             return
         begin = at + RECORD.size + tag
         end = (begin + body + 15) // 16 * 16
+        # Its zeros are nobody's chunk.
+        body = 0 if kind == CLAIM else body
         yield from [range(begin, begin + body)] if bodies else [range(at, begin), range(begin + body, end)]
         at = end
 

@@ -21,7 +21,7 @@ const MAGIC: [u8; 4] = *b"BJR1";
 pub(crate) mod own {
     /// First record of each segment: the live segments.
     pub(crate) const BASE: u8 = 0x81;
-    /// An empty record that claims what is durable before it (J3).
+    /// Does nothing but claim what is durable (J3). It is empty, or fills a block with zeros.
     pub(crate) const CLAIM: u8 = 0x82;
     /// Names segments that are released.
     pub(crate) const RELEASE: u8 = 0x83;

@@ -3,6 +3,7 @@
 mod bytes;
 mod cipher;
 mod crash;
+mod large;
 mod life;
 mod real;
 mod released;

@@ -1,11 +1,11 @@
 //! The one task that writes (J1): batch, write, one fsync, completions in order. Records
 //! that come while a batch is on its way to the disk form the next one.
 
+mod ends; // where a batch ends on the device
 mod release; // segments that nobody needs any more
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::ops::Range;
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
+use self::ends::{filler, rest_of_block};
 pub(crate) use self::release::SegmentsToRelease;
 use crate::base::Closed;
 use crate::begin::{Active, Ground, OnFull, Plan};
@@ -23,7 +24,7 @@ use crate::encode::Stored;
 use crate::error::Error;
 use crate::fatal::must;
 use crate::options::{Carry, Options};
-use crate::record::{Body, Place, Position, Record, SegmentNo, own};
+use crate::record::{Body, Place, Position, Record, SegmentNo, crc32c, own};
 use crate::spares::SMALL_BYTES_MAX;
 use crate::stats::Stats;
 use crate::sticky::{Stickies, joined};
@@ -35,12 +36,6 @@ const STALL_MIN: Duration = Duration::from_millis(10);
 const STALL_MAX: Duration = Duration::from_secs(1);
 /// Header, tag, seal and padding of most records.
 const RECORD_ROOM: usize = 192;
-/// What a file system writes at least.
-const BLOCK_BYTES: u64 = 4096;
-/// What a thin virtual disk allocates at once: the default of qcow2 and of LVM's thin pools.
-const CLUSTER_BYTES: u64 = 64 << 10;
-/// From this length on a batch is large.
-const LARGE_BYTES_MIN: u64 = 1 << 20;
 
 /// What the writer is asked.
 pub(crate) enum Request {
@@ -226,6 +221,10 @@ impl Writer {
             }
             flying.end = Position { segment: self.active.number, offset: encoder.offset };
             whole += 1;
+        }
+        if let Some(zeros) = filler(start..encoder.offset, self.active.limit) {
+            let crc = crc32c([&zeros[..]]);
+            encoder.push(own::CLAIM, 0, &[], &Stored::Raw(&[zeros], crc));
         }
         let (parts, next) = encoder.finish();
         if records > 0 {
@@ -424,53 +423,11 @@ fn is_bulk(body: &Body) -> bool {
     matches!(body, Body::Raw(_)) && body.len() > SMALL_BYTES_MAX
 }
 
-/// Zeros behind a batch that begins a block. To write only a part of it, the system would first have to read the rest from
-/// the device, unless the page cache has it; and a virtual disk may do so with a cluster (decision 0074). Batches between
-/// small and large gain nothing. `limit`: where the segment ends.
-fn rest_of_block(batch: Range<u64>, limit: u64) -> Option<Bytes> {
-    static ZEROS: [u8; CLUSTER_BYTES as usize] = [0; _];
-    let block = match batch.end - batch.start {
-        ..=SMALL_BYTES_MAX => BLOCK_BYTES,
-        LARGE_BYTES_MIN.. => CLUSTER_BYTES,
-        _ => return None,
-    };
-    let end = batch.end.next_multiple_of(block);
-    let is_wanted = end - batch.start >= block && end <= limit;
-    let n = usize::try_from(end - batch.end).ok().filter(|n| *n > 0 && is_wanted)?;
-    Some(Bytes::from_static(&ZEROS[..n]))
-}
-
 /// What a checkpoint carries of a body.
 fn carried(what: Carry, body: &Body) -> Option<Bytes> {
     match (what, body) {
         (Carry::TagOnly, _) => None,
         (Carry::Whole, Body::Seal(plain)) => Some(plain.clone()),
         (Carry::Whole, Body::Raw(parts)) => Some(joined(parts)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_small_batch_fills_the_block_that_it_begins_within_its_segment() {
-        let zeros = |batch, limit| rest_of_block(batch, limit).map(|zeros| zeros.len());
-        assert_eq!(zeros(4096..4112, 8192), Some(4080));
-        assert_eq!(zeros(8000..8208, 1 << 20), Some(4080));
-        assert_eq!(zeros(4112..4128, 8192), None, "the batch before has filled it");
-        assert_eq!(zeros(4096..8192, 8192), None);
-        assert_eq!(zeros(4096..4112, 8000), None, "the file must not grow");
-        assert_eq!(zeros(4096..4112 + SMALL_BYTES_MAX, 1 << 20), None);
-    }
-
-    #[test]
-    fn a_large_batch_fills_the_cluster_that_it_begins_within_its_segment() {
-        let zeros = |batch, limit| rest_of_block(batch, limit).map(|zeros| zeros.len());
-        assert_eq!(zeros(16..(1 << 20) + 16, 8 << 20), Some(65_520));
-        assert_eq!(zeros(4096..(4 << 20) + 65_520, 8 << 20), Some(16));
-        assert_eq!(zeros(4096..4 << 20, 8 << 20), None);
-        assert_eq!(zeros(32..(1 << 20) + 16, 8 << 20), None, "it is not large");
-        assert_eq!(zeros(16..(1 << 20) + 16, (1 << 20) + 8192), None, "the file must not grow");
     }
 }

@@ -40,9 +40,9 @@ async fn the_real_disk_keeps_recycles_and_replays() {
     }
 }
 
-/// Large batches go past the page cache, zeros and all, and the next batch begins in the midst of that (decision 0074).
+/// Large batches go past the page cache, zeros and all, and the next batch begins in the midst of those (decision 0074).
 #[tokio::test]
-async fn i1_a_batch_leaves_the_block_that_it_shares_with_a_large_one_as_it_is() {
+async fn i1_batches_beside_large_ones_stay_as_they_are() {
     const MIB: u32 = 1 << 20;
     // Where this test was built: a temporary directory may be in memory, and know no direct I/O.
     let program = std::env::current_exe().expect("has a name");
