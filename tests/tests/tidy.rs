@@ -36,7 +36,7 @@ const FLOORS: &[(&str, u32)] = &[
     // Sees every crate that parses, and is used by tests and tools alone.
     ("benteng-fuzz", 9),
     // A yardstick of the benchmarks: it shares no code with what it measures.
-    ("benteng-bare", 0),
+    ("benteng-bare", 9),
 ];
 
 /// Imports within a floor that are meant.
