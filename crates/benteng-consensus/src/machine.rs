@@ -138,11 +138,10 @@ impl Machine {
         {
             return;
         }
-        // It goes to the disk and the followers first.
-        tokio::task::yield_now().await;
         // What fails here fails again when it counts.
         *self.foreseen() =
             Foreseen::new(&self.state.live(), self.state.standing().last, round, &self.markers).ok();
+        probe("round_foreseen");
     }
 
     /// What the front of `batch` does to the rows as they are after the entry `last`.

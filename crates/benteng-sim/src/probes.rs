@@ -48,8 +48,10 @@ pub const PROBES: &[&str] = &[
     "placement_moved",
     "proposal_settled",
     "raft_append_durable",
+    "raft_entries_sent",
     "raft_vote_durable",
     "round_came_as_foreseen",
+    "round_foreseen",
     "round_foreseen_in_vain",
     "rows_compared",
     "rpc_dial_failed",
@@ -103,6 +105,8 @@ pub const FORBIDDEN_PROBES: &[&str] = &["dead_mark_on_live_attempt"];
 #[derive(Default)]
 struct Heard {
     counts: BTreeMap<String, u64>,
+    /// The probes in their order, while somebody asks for that.
+    order: Option<Vec<String>>,
     /// The nemesis waits for the n-th of this probe.
     armed: Option<(String, u64)>,
     fired: bool,
@@ -156,6 +160,12 @@ impl Probes {
     /// How often each probe came.
     pub fn counts(&self) -> BTreeMap<String, u64> {
         self.lock().counts.clone()
+    }
+
+    /// Does `work`; returns the probes that came meanwhile, in their order.
+    pub(crate) fn during<T>(&self, work: impl FnOnce() -> T) -> (T, Vec<String>) {
+        self.lock().order = Some(Vec::new());
+        (work(), self.lock().order.take().unwrap_or_default())
     }
 
     /// The trace so far.
@@ -253,6 +263,9 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Probes {
         if probe {
             let name = line.text.trim().trim_start_matches("name=").trim_matches('"').to_owned();
             *heard.counts.entry(name.clone()).or_default() += 1;
+            if let Some(order) = &mut heard.order {
+                order.push(name.clone());
+            }
             if let Some((armed, left)) = &mut heard.armed
                 && *armed == name
             {

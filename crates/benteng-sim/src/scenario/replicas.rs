@@ -19,6 +19,7 @@ pub(super) const ALL: &[Scenario] = &[
     Scenario::new("i6_rows_are_compared_beside_writes", &[Bug::LiveRowsCompared], beside_writes),
     Scenario::new("i6_a_scrub_ends_without_other_replicas", &[], without_others),
     Scenario::new("i6_a_leader_foresees_in_vain", &[Bug::ForeseenIsTrusted], foresees_in_vain),
+    Scenario::new("i6_a_leader_foresees_once_its_entries_have_left", &[], sends_first),
 ];
 
 fn seen(stage: &mut Stage, node: u64) -> Result<NodeView, String> {
@@ -125,4 +126,19 @@ fn foresees_in_vain(stage: &mut Stage) -> Played {
     stage.converges()?;
     stage.reads(leader, "akta", 2)?;
     stage.reaches("round_foreseen_in_vain", before, 1)
+}
+
+/// Else the followers' syncs would begin that much later. A release of openraft once changed the order.
+fn sends_first(stage: &mut Stage) -> Played {
+    let leader = stage.leader()?;
+    stage.put(leader, "akta", 1, 20)?;
+    stage.converges()?;
+    let (put, mut order) = stage.probes.clone().during(|| stage.put(leader, "akta", 2, 20));
+    put?;
+    let expected = ["raft_entries_sent", "raft_entries_sent", "round_foreseen"];
+    order.retain(|probe| expected.contains(&probe.as_str()));
+    if !order.chunks(expected.len()).any(|round| round == expected) {
+        broken!("I6: the leader has foreseen before both followers were sent the round: {order:?}");
+    }
+    Ok(())
 }
