@@ -15,7 +15,7 @@ use crate::ahead::Ahead;
 use crate::budget::Permit;
 use crate::core::Core;
 use crate::floors::Floor;
-use crate::source::{Want, fetch};
+use crate::source::{Fetched, Want, fetch, plain};
 use crate::{BodyOut, Error, Result};
 
 /// A part of an object, and which of its bytes are read.
@@ -37,6 +37,14 @@ pub(crate) enum Consumer {
     Client,
 }
 
+/// A piece with its room among the reads, and its share of what clients may hold if it needs one.
+struct Arrived {
+    want: Want,
+    fetched: Fetched,
+    _permit: Permit,
+    share: Option<Permit>,
+}
+
 /// A read under way. It holds its floor until it is dropped (O5).
 pub(crate) struct Reading {
     core: Arc<Core>,
@@ -47,7 +55,7 @@ pub(crate) struct Reading {
     /// What is left of a piece that was split; it comes before `wants`.
     rest: Option<Want>,
     wants: Box<dyn Iterator<Item = Want> + Send>,
-    ahead: Ahead<(Bytes, Permit)>,
+    ahead: Ahead<Arrived>,
     /// Fetched before the answer began.
     first: Option<Bytes>,
     /// How long the next piece may wait for room. Under overload new reads are refused, and none is broken off.
@@ -116,7 +124,7 @@ impl Reading {
             self.wait = limits.queued_max;
             self.fetching(want, permit, share)
         };
-        let (bytes, _permit) = if let Poll::Ready(there) = futures::poll!(&mut piece) {
+        let arrived = if let Poll::Ready(there) = futures::poll!(&mut piece) {
             self.ahead.narrow();
             self.read_ahead();
             there?
@@ -125,7 +133,12 @@ impl Reading {
             self.read_ahead();
             piece.await?
         };
-        Ok(Some(bytes))
+        let Arrived { want, fetched, _permit, share } = arrived;
+        let plain = plain(&self.core, self.reader, &want, fetched).await?;
+        Ok(Some(match share {
+            Some(share) => share.tied_to(plain),
+            None => plain,
+        }))
     }
 
     /// Begins further pieces, while there is room to spare.
@@ -157,16 +170,11 @@ impl Reading {
         Some((want, share))
     }
 
-    /// The plain bytes of a piece, with their room among the reads.
-    fn fetching(&self, want: Want, permit: Permit, share: Option<Permit>) -> Fut<Result<(Bytes, Permit)>> {
+    fn fetching(&self, want: Want, permit: Permit, share: Option<Permit>) -> Fut<Result<Arrived>> {
         let (core, reader) = (self.core.clone(), self.reader);
         Box::pin(async move {
-            let plain = fetch(&core, reader, &want).await?;
-            let plain = match share {
-                Some(share) => share.tied_to(plain),
-                None => plain,
-            };
-            Ok((plain, permit))
+            let fetched = fetch(&core, reader, &want).await?;
+            Ok(Arrived { want, fetched, _permit: permit, share })
         })
     }
 

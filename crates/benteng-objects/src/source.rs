@@ -29,10 +29,48 @@ pub(crate) struct Want {
     pub(crate) piece: Piece,
 }
 
-/// Plain bytes of one piece from any good copy.
+/// A piece that has come.
+pub(crate) enum Fetched {
+    /// Authentic.
+    Plain(Bytes),
+    /// As it lies on this node's disk. It is opened when it is to be sent, so that the socket finds it in the processor's
+    /// cache (decision 0076).
+    Sealed(Buffer),
+}
+
+/// How this node's own copy is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Own {
+    /// Without its checksums: what authenticates needs none.
+    Sealed,
+    /// As any other, which finds out why it has not authenticated.
+    Checked,
+}
+
+/// One piece from the nearest copy, for [`plain`].
 ///
 /// Errors: `Unreadable`; the local state cannot be read.
-pub(crate) async fn fetch(core: &Core, reader: Origin, want: &Want) -> Result<Bytes> {
+pub(crate) async fn fetch(core: &Core, reader: Origin, want: &Want) -> Result<Fetched> {
+    fetch_as(core, reader, want, Own::Sealed).await
+}
+
+/// The plain bytes of a piece; from a good copy, if the one that was `fetched` is none. Errors: as [`fetch`].
+pub(crate) async fn plain(core: &Core, reader: Origin, want: &Want, mut fetched: Fetched) -> Result<Bytes> {
+    loop {
+        match fetched {
+            Fetched::Plain(plain) => return Ok(plain),
+            Fetched::Sealed(cipher) => {
+                if let Ok(plain) = open(want, cipher) {
+                    return Ok(plain);
+                }
+            }
+        }
+        // Boxed, so that the futures of good reads stay small.
+        fetched = Box::pin(fetch_as(core, reader, want, Own::Checked)).await?;
+    }
+}
+
+async fn fetch_as(core: &Core, reader: Origin, want: &Want, own: Own) -> Result<Fetched> {
     let mut said: VecDeque<String> = VecDeque::new();
     let mut gone = true;
     for pause in PAUSES.iter().map(Some).chain([None]) {
@@ -45,7 +83,7 @@ pub(crate) async fn fetch(core: &Core, reader: Origin, want: &Want) -> Result<By
         // A node that the group has left may still have what it had.
         let others = layout.nodes.keys().filter(|node| !holders.contains(node) && core.copies.up(**node));
         let nodes = holders.iter().chain(others).copied().collect();
-        let (plain, failures) = race(core, nodes, reader, want).await;
+        let (fetched, failures) = race(core, nodes, reader, want, own).await;
         for (node, e) in failures {
             if planted(Bug::DamageIsFinal) && e == CopyError::Damaged {
                 return Err(Error::Unreadable { chunk: want.chunk, why: e.to_string() });
@@ -59,8 +97,8 @@ pub(crate) async fn fetch(core: &Core, reader: Origin, want: &Want) -> Result<By
                 said.pop_front();
             }
         }
-        match (plain, pause) {
-            (Some(plain), _) => return Ok(plain),
+        match (fetched, pause) {
+            (Some(fetched), _) => return Ok(fetched),
             (None, Some(pause)) if !gone => sleep(&*core.host.clock, *pause).await,
             (None, _) => break,
         }
@@ -79,9 +117,10 @@ async fn race(
     nodes: Vec<NodeId>,
     reader: Origin,
     want: &Want,
-) -> (Option<Bytes>, Vec<(NodeId, CopyError)>) {
+    own: Own,
+) -> (Option<Fetched>, Vec<(NodeId, CopyError)>) {
     let clock = &*core.host.clock;
-    let ask = |node| async move { (node, fetch_from(core, node, reader, want).await) };
+    let ask = |node| async move { (node, fetch_from(core, node, reader, want, own).await) };
     let (began, mut unasked) = (clock.now(), nodes.iter());
     let (mut pending, mut failures) = (FuturesUnordered::new(), Vec::new());
     // Once it hedges: whom it had waited for.
@@ -98,7 +137,7 @@ async fn race(
             }
         };
         match answer {
-            Some((winner, Ok(plain))) => {
+            Some((winner, Ok(fetched))) => {
                 core.slow_readers.kept_up(winner);
                 if doubted == Some(winner) {
                     core.hedges.was_in_vain(began, clock.now());
@@ -108,7 +147,7 @@ async fn race(
                         core.slow_readers.was_late(*overtaken, began, clock.now());
                     }
                 }
-                return (Some(plain), failures);
+                return (Some(fetched), failures);
             }
             Some((node, Err(e))) => failures.push((node, e)),
             None => return (None, failures),
@@ -134,18 +173,15 @@ async fn fetch_from(
     node: NodeId,
     reader: Origin,
     want: &Want,
-) -> std::result::Result<Bytes, CopyError> {
+    own: Own,
+) -> std::result::Result<Fetched, CopyError> {
     let Want { chunk, piece, .. } = want;
     let frames = piece.frames.clone();
-    if node == core.me {
-        // What authenticates needs no checksum.
-        let cipher = core.copies.read_here(*chunk, frames.clone(), reader).await?;
-        if let Ok(plain) = open(want, cipher) {
-            return Ok(plain);
-        }
+    if node == core.me && own == Own::Sealed {
+        return core.copies.read_here(*chunk, frames, reader).await.map(Fetched::Sealed);
     }
     let cipher = core.copies.read(node, *chunk, frames, reader, core.limits.read_deadline).await?;
-    open(want, cipher.into()).map_err(|why| {
+    open(want, cipher.into()).map(Fetched::Plain).map_err(|why| {
         probe("copy_did_not_authenticate");
         metrics::counter!("benteng_objects_copies_not_authentic_total").increment(1);
         tracing::error!(%chunk, node = node.0, error = %why, "a stored copy does not authenticate");
