@@ -70,7 +70,7 @@ impl RealDisk {
     }
 
     /// As [`RealDisk::new`], but pieces of 1 MiB and more go past the page cache when they are written and synced
-    /// in one, and when they are read, unless that is often. Only this disk heeds [`Cache::Forget`].
+    /// in one, and when they are read, unless that has taken long. Only this disk heeds [`Cache::Forget`].
     pub fn direct() -> RealDisk {
         RealDisk::with(Uncached::LargePieces)
     }

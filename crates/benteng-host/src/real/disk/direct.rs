@@ -1,13 +1,14 @@
 //! Large pieces go between the device and a few buffers of ours, past the page cache (open(2), `O_DIRECT`;
 //! decision 0021). Whole blocks only: the ends of a write go through the cache, those of a read are cut off.
-//! What is read again and again is worth its room in the cache, and goes through it.
+//! What has kept the device busy for long is worth its room in the cache, and goes through it.
 //!
 //! A write is durable after `fdatasync`, as any other.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
-use std::sync::{Mutex, Once, PoisonError};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use bytes::Bytes;
@@ -26,9 +27,9 @@ const BUFFER_BYTES: usize = 6 << 20;
 const PAGES_MAX: usize = 16;
 /// Reads that are remembered: a GiB at least.
 const RECALLED: usize = 1024;
-/// From this read of a piece on it goes through the page cache. To bring it there costs as much as several reads from a
-/// fast device, and gains only beside a slow one (decision 0022).
-const HOT: u8 = 8;
+/// A piece whose reads have taken so long together goes through the page cache: a few on a spinning disk, dozens on a fast
+/// device. To bring it there costs as much as several of those, and gains only beside a slow one (decision 0077).
+const HOT: Duration = Duration::from_millis(50);
 
 /// What large reads and writes of one disk share.
 pub(in crate::real) struct Direct {
@@ -47,40 +48,53 @@ impl Default for Direct {
     }
 }
 
-/// Inode and offset of the latest reads, without their bytes, and how often each came.
+/// Inode and offset of a read.
+type Piece = (u64, u64);
+
+/// The latest pieces, without their bytes, and how long the device took for each.
 /// Source: the queue A1out of Johnson and Shasha, "2Q", 1994.
 #[derive(Default)]
 struct Recent {
-    times: BTreeMap<(u64, u64), u8>,
-    oldest_first: VecDeque<(u64, u64)>,
+    spent: BTreeMap<Piece, Duration>,
+    oldest_first: VecDeque<Piece>,
 }
 
 impl Recent {
-    /// Notes a read; whether it has come often.
-    fn is_hot(&mut self, read: (u64, u64)) -> bool {
-        let times = self.times.entry(read).or_default();
-        *times = times.saturating_add(1);
-        if *times > 1 {
-            return *times >= HOT;
-        }
-        self.oldest_first.push_back(read);
+    fn is_hot(&self, piece: Piece) -> bool {
+        self.spent.get(&piece).is_some_and(|spent| *spent >= HOT)
+    }
+
+    /// Notes a read from the device.
+    fn note(&mut self, piece: Piece, took: Duration) {
+        let spent = self.spent.entry(piece).or_insert_with(|| {
+            self.oldest_first.push_back(piece);
+            Duration::ZERO
+        });
+        *spent += took;
         if self.oldest_first.len() > RECALLED
             && let Some(oldest) = self.oldest_first.pop_front()
         {
-            self.times.remove(&oldest);
+            self.spent.remove(&oldest);
         }
-        false
     }
 }
 
 impl Direct {
     /// As [`super::read_at`].
     pub(super) fn read_at(&self, file: &fs::File, offset: u64, n: usize) -> io::Result<Buffer> {
-        let read = (file.metadata()?.ino(), offset);
-        if self.recent.lock().unwrap_or_else(PoisonError::into_inner).is_hot(read) {
+        let piece = (file.metadata()?.ino(), offset);
+        if self.recent().is_hot(piece) {
             return super::read_at(file, offset, n).map(Buffer::from);
         }
-        self.read_device(file, offset, n)
+        let began = Instant::now();
+        let read = self.read_device(file, offset, n)?;
+        let took = began.elapsed();
+        self.recent().note(piece, took);
+        Ok(read)
+    }
+
+    fn recent(&self) -> MutexGuard<'_, Recent> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// As [`Direct::read_copied`], without the copy while a page is free.
@@ -257,22 +271,43 @@ mod tests {
                 model[at..at + written.len()].copy_from_slice(&written);
             }
             let wanted = &model[from.min(model.len())..(from + n).min(model.len())];
-            // All are held: the first from lent pages, the last through the cache.
-            let reads = (0..HOT).map(|_| direct.read_at(&file, from as u64, n)).collect::<io::Result<Vec<_>>>()?;
-            prop_assert!(reads.iter().all(|read| **read == *wanted));
+            let lent = direct.read_at(&file, from as u64, n)?;
+            direct.recent().note((file.metadata()?.ino(), from as u64), HOT);
+            let cached = direct.read_at(&file, from as u64, n)?;
+            prop_assert!(*lent == *wanted && *cached == *wanted);
             prop_assert!(direct.read_copied(&file, from as u64, n)? == wanted);
             prop_assert!(super::super::read_at(&file, 0, usize::MAX)? == model);
         }
     }
 
     #[test]
-    fn a_read_that_came_often_is_hot_until_many_others_have_come() {
+    fn a_piece_is_hot_sooner_on_a_slow_device_and_until_many_others_have_come() {
         let mut recent = Recent::default();
-        assert!((1..HOT).all(|_| !recent.is_hot((1, 0))));
-        assert!((0..1000).all(|_| recent.is_hot((1, 0))));
-        assert!((0..).take(RECALLED).all(|offset| !recent.is_hot((2, offset))));
-        assert!(!recent.is_hot((1, 0)));
-        assert_eq!(recent.times.len(), RECALLED);
+        let mut reads_until_hot = |piece, ms| {
+            let mut reads = 0;
+            while !recent.is_hot(piece) {
+                recent.note(piece, Duration::from_millis(ms));
+                reads += 1;
+            }
+            reads
+        };
+        assert_eq!((reads_until_hot((1, 0), 1), reads_until_hot((1, 1), 20)), (50, 3));
+        (0..).take(RECALLED - 1).for_each(|offset| recent.note((2, offset), Duration::ZERO));
+        assert!(!recent.is_hot((1, 0)) && recent.is_hot((1, 1)));
+        assert_eq!(recent.spent.len(), RECALLED);
+    }
+
+    #[test]
+    fn a_piece_that_is_read_again_and_again_leaves_the_device_alone() {
+        let file = fs::File::open(std::env::current_exe().expect("has a name")).expect("opens");
+        let (direct, piece) = (Direct::default(), (file.metadata().expect("is open").ino(), 0));
+        let spent_after_read = || {
+            direct.read_at(&file, 0, LARGE).expect("reads");
+            direct.recent().spent[&piece]
+        };
+        assert!(!spent_after_read().is_zero());
+        direct.recent().note(piece, HOT);
+        assert_eq!(spent_after_read(), spent_after_read());
     }
 
     #[test]
