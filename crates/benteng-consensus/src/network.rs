@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use benteng_host::planted::{Bug, planted};
-use benteng_host::{Host, Task, probe, sleep, timeout};
+use benteng_host::{Host, Task, sleep, timeout};
 use benteng_meta::codec::{self, Versioned};
 use benteng_meta::ids::{GroupId, NodeId};
 use benteng_rpc::{Inbound, Lane, Reply, Request, Rpc};
@@ -268,9 +268,6 @@ where
                     if outbound.send(vec![codec::encode(&WireAppend::from(&request))]).await.is_err() {
                         // The reading side of the stream tells why.
                         return;
-                    }
-                    if !request.entries.is_empty() {
-                        probe("raft_entries_sent");
                     }
                 }
             }

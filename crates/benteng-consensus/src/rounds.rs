@@ -136,7 +136,7 @@ async fn write(inner: &Inner, envelopes: &[Bytes]) -> Vec<WireAnswer> {
             Ok(results) => results,
             Err(e) => return vec![WireAnswer::Unknown(e.to_string()); count],
         };
-    // It goes to the disk and the followers first. A yield in Raft's own task would not do: that wakes itself.
+    // It goes to the disk and the followers first. A yield in Raft's own task ends before the sockets are written.
     tokio::task::yield_now().await;
     // If Raft stops, the results say so.
     let _ = inner.raft.external_state_machine_request(|machine| Box::pin(machine.foresee(proposals))).await;

@@ -4,10 +4,11 @@ use std::io::IoSlice;
 use std::pin::pin;
 use std::sync::Arc;
 
-use benteng_host::{Fut, Stream, sleep};
+use benteng_host::{Fut, Stream, probe, sleep};
 use tokio::io::{AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use super::Link;
+use crate::Lane;
 use crate::incoming::Incoming;
 use crate::wire::{Message, Outgoing};
 
@@ -164,5 +165,9 @@ async fn write_batch(
         counters.sent_bytes.increment(written as u64);
         out.advance(written);
     }
-    half.flush().await
+    half.flush().await?;
+    if link.lane == Lane::Log {
+        probe("rpc_log_lane_written");
+    }
+    Ok(())
 }

@@ -135,9 +135,9 @@ fn sends_first(stage: &mut Stage) -> Played {
     stage.converges()?;
     let (put, mut order) = stage.probes.clone().during(|| stage.put(leader, "akta", 2, 20));
     put?;
-    let expected = ["raft_entries_sent", "raft_entries_sent", "round_foreseen"];
+    let expected = ["rpc_log_lane_written", "rpc_log_lane_written", "round_foreseen"];
     order.retain(|probe| expected.contains(&probe.as_str()));
-    if !order.chunks(expected.len()).any(|round| round == expected) {
+    if order.get(..expected.len()).is_none_or(|first| first != expected) {
         broken!("I6: the leader has foreseen before both followers were sent the round: {order:?}");
     }
     Ok(())
