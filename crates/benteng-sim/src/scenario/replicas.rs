@@ -128,7 +128,7 @@ fn foresees_in_vain(stage: &mut Stage) -> Played {
     stage.reaches("round_foreseen_in_vain", before, 1)
 }
 
-/// Else the followers' syncs would begin that much later. A release of openraft once changed the order.
+/// Else the followers' syncs would begin that much later. It has been so once, and no test said it.
 fn sends_first(stage: &mut Stage) -> Played {
     let leader = stage.leader()?;
     stage.put(leader, "akta", 1, 20)?;
