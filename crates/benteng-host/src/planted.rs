@@ -276,6 +276,8 @@ bugs! {
     LocationsNest = "L3",
     /// A file of a table is written again as another one.
     FileReplaced = "L4",
+    /// A gateway that is behind takes a key for one of no table.
+    YoungTableOverlooked = "L4",
     /// A statement looks its files up one by one, each in what is newest then.
     LookedUpLate = "L5",
     // Rows that have just arrived.

@@ -232,6 +232,11 @@ pub fn relation_commits(
     failed.map_or(Ok(out), Err)
 }
 
+/// Whether some relation has its location in a bucket.
+pub fn has_locations(view: &dyn KvView, bucket: BucketId) -> Result<bool> {
+    Ok(view.get(&key::locations(bucket))?.is_some())
+}
+
 /// The location of a relation that an object key lies in.
 pub fn location_of(
     view: &dyn KvView,

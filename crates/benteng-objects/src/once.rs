@@ -8,6 +8,7 @@ use benteng_meta::{
     BlobRow, Body, Checksum, Condition, ETag, LakeRejection, Match, ObjectRow, Rejection, query,
 };
 
+use crate::core::Core;
 use crate::digest::md5_of_md5s;
 use crate::{Error, PutDone, Result};
 
@@ -20,17 +21,33 @@ pub(crate) struct Offered<'a> {
 }
 
 /// The condition to propose in place of `asked`, if that would let a file of a table be replaced.
-/// A location that is younger than `view` has the check of `apply` alone.
-pub(crate) fn create_only(
-    view: &dyn KvView,
+///
+/// Errors: `Unavailable` if the site must be asked, and does not answer.
+pub(crate) async fn create_only(
+    core: &Core,
     bucket: BucketId,
     key: &str,
     asked: &Condition,
 ) -> Result<Option<Condition>> {
     let needed = asked.if_none_match != Some(Match::Any)
-        && query::location_of(view, bucket, key)?.is_some()
-        && !planted(Bug::FileReplaced);
+        && !planted(Bug::FileReplaced)
+        && is_fenced(core, bucket, key).await?;
     Ok(needed.then(|| Condition { if_match: asked.if_match.clone(), if_none_match: Some(Match::Any) }))
+}
+
+/// Whether a key lies in the location of a table. This replica may be behind, so where a bucket has tables its no counts
+/// only at a read index. The first table of a bucket, and one that is younger than this call, have the check of `apply` alone.
+async fn is_fenced(core: &Core, bucket: BucketId, key: &str) -> Result<bool> {
+    let local = core.group.local()?;
+    if !query::has_locations(&*local, bucket)? {
+        return Ok(false);
+    }
+    let is_known = query::location_of(&*local, bucket, key)?.is_some();
+    drop(local);
+    if is_known || planted(Bug::YoungTableOverlooked) {
+        return Ok(is_known);
+    }
+    Ok(query::location_of(&*core.group.read().await?, bucket, key)?.is_some())
 }
 
 /// Answers a write that failed [`create_only`], from a `view` that is not older than the refusal.

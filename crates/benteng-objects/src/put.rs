@@ -101,7 +101,7 @@ async fn store(
     let etag = ETag { md5, parts: None };
     // Only now: a client can hold its body back until the table is there.
     let create_only = match hot {
-        None => once::create_only(&*core.group.local()?, to.id, key, &condition)?,
+        None => once::create_only(core, to.id, key, &condition).await?,
         Some(_) => None,
     };
     let make = |body| {

@@ -223,7 +223,7 @@ pub(crate) async fn complete(
         let computed = checksum.as_ref().filter(|computed| computed.kind == sent.kind);
         compare(kind_name(sent.kind), &sent.value, computed.map_or(&[][..], |computed| &computed.value))?;
     }
-    let create_only = once::create_only(&*core.group.local()?, name.bucket.id, name.key, &condition)?;
+    let create_only = once::create_only(core, name.bucket.id, name.key, &condition).await?;
     let fenced = create_only.is_some();
     let command = CompleteUpload {
         bucket: name.bucket.id,

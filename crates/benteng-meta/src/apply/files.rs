@@ -21,7 +21,7 @@ pub(crate) fn location_of(
     key: &str,
 ) -> Result<Option<(Location, LocationRow)>> {
     // Most buckets have none, and pay one row that is not there.
-    if view.get(&key::locations(bucket))?.is_none() {
+    if !crate::query::has_locations(view, bucket)? {
         return Ok(None);
     }
     for (at, _) in key.match_indices('/').take(STEPS_MAX) {

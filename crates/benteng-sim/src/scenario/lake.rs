@@ -1,5 +1,7 @@
 //! Rules L: commits of tables that meet, files that go while somebody names them, and who may write where.
 
+use std::time::Duration;
+
 use benteng_consensus::View;
 use benteng_host::planted::Bug;
 use benteng_meta::ids::*;
@@ -14,6 +16,7 @@ use uuid::Uuid;
 
 use super::Scenario;
 use crate::door::{Ask, BUCKET, Say};
+use crate::plan::Plan;
 use crate::stage::{Played, Stage, broken};
 
 pub(super) const ALL: &[Scenario] = &[
@@ -35,6 +38,11 @@ pub(super) const ALL: &[Scenario] = &[
     ),
     Scenario::new("l3_a_table_within_another_one", &[Bug::LocationsNest], a_table_within_another_one),
     Scenario::new("l4_a_file_is_written_once", &[Bug::FileReplaced], a_file_is_written_once),
+    Scenario::new(
+        "l4_a_gateway_does_not_know_the_table_yet",
+        &[Bug::YoungTableOverlooked],
+        a_gateway_does_not_know_the_table_yet,
+    ),
     Scenario::new("l5_a_statement_sees_one_moment", &[Bug::LookedUpLate], a_statement_sees_one_moment),
     Scenario::new(
         "h2_two_write_the_same_rows_to_files",
@@ -215,6 +223,39 @@ fn a_file_is_written_once(stage: &mut Stage) -> Played {
         broken!("L4: a file of a table was replaced ({replaced:?}) or deleted ({deleted:?})");
     }
     stage.reads(1, "t/a", 2)?;
+    stage.converges()
+}
+
+/// `apply` cannot tell the same bytes from others with forged digests: so neither may take a file's place.
+fn a_gateway_does_not_know_the_table_yet(stage: &mut Stage) -> Played {
+    let Table { bucket, .. } = Table::create(stage)?;
+    let (leader, behind, _) = stage.followers()?;
+    view(stage, behind)?;
+    let (calm, slow) = (Plan::calm(), Duration::from_secs(1));
+    stage.machine(behind)?.kv.set_latency(slow..=slow, calm.kv_flush.clone());
+    stage.put(leader, "u/1", 2, 100)?;
+    // Its store is busy with that now.
+    stage.ms(100)?;
+    let young = create(bucket, RelationId(Uuid::from_u128(2)), "u/", "u/1");
+    stage.propose(leader, commit("usaha", young, Vec::new()))??;
+    stage.put(leader, "u/a", 3, 100)?;
+    let blob = |stage: &mut Stage| -> Result<BlobId, String> {
+        let file = query::object(&*view(stage, leader)?, bucket, "u/a").map_err(|e| e.to_string())?;
+        Ok(file.ok_or("the file is not there")?.blob)
+    };
+    let first = blob(stage)?;
+    if query::location_of(&*stage.view(behind)?, bucket, "u/a").map_err(|e| e.to_string())?.is_some() {
+        broken!("the gateway is not behind");
+    }
+    stage.put(behind, "u/a", 3, 100)?;
+    if blob(stage)? != first {
+        broken!("L4: a file of a table was replaced through a gateway that is behind");
+    }
+    // What lies in no table is replaced as ever.
+    stage.machine(behind)?.kv.set_latency(calm.kv_write, calm.kv_flush);
+    stage.put(behind, "v/a", 4, 100)?;
+    stage.put(behind, "v/a", 5, 100)?;
+    stage.reads(leader, "v/a", 5)?;
     stage.converges()
 }
 
