@@ -35,8 +35,9 @@ pub(crate) async fn create_only(
     Ok(needed.then(|| Condition { if_match: asked.if_match.clone(), if_none_match: Some(Match::Any) }))
 }
 
-/// Whether a key lies in the location of a table. This replica may be behind, so where a bucket has tables its no counts
-/// only at a read index. The first table of a bucket, and one that is younger than this call, have the check of `apply` alone.
+/// Whether a key lies in the location of a table. This replica may be behind: in a bucket with tables, a key that lies in
+/// none of them is looked up again at a read index. The first table of a bucket, and one that is younger than this call, may
+/// have the check of `apply` alone.
 async fn is_fenced(core: &Core, bucket: BucketId, key: &str) -> Result<bool> {
     let local = core.group.local()?;
     if !query::has_locations(&*local, bucket)? {
