@@ -10,6 +10,8 @@ from .ports import free_ports
 from .site import CACHE, Site
 
 VERSION = "2.5.0"
+# As `[profile.release]` of Garage's workspace has it; the published crate comes without that profile.
+LTO = "thin"
 
 
 class Garage:
@@ -18,7 +20,7 @@ class Garage:
     name = "garage"
 
     def __init__(self) -> None:
-        self.root = CACHE / "tools" / f"garage-{VERSION}"
+        self.root = CACHE / "tools" / f"garage-{VERSION}-lto-{LTO}"
         self.given = os.environ.get("BENTENG_GARAGE")
         self.garage = Path(self.given).resolve() if self.given else self.root / "bin" / "garage"
         which = f"of {self.garage}, not the pinned {VERSION}" if self.given else VERSION
@@ -31,7 +33,7 @@ class Garage:
         if self.given:
             raise SystemExit(f"{self.garage} is not there; unset BENTENG_GARAGE to have Garage {VERSION} built")
         print(f"building Garage {VERSION} into {self.root} (once, about 15 minutes on 2 cores)", file=sys.stderr)
-        env = {**os.environ, "CARGO_TARGET_DIR": str(self.root / "target"), "CARGO_PROFILE_RELEASE_LTO": "false"}
+        env = {**os.environ, "CARGO_TARGET_DIR": str(self.root / "target"), "CARGO_PROFILE_RELEASE_LTO": LTO}
         command = ["cargo", "install", "--quiet", "--locked", "garage", "--version", VERSION, "--root", self.root,
                    "--no-default-features", "--features", "bundled-libs,lmdb,metrics"]
         subprocess.run(command, check=True, env=env, cwd=CACHE)
