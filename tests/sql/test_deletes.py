@@ -21,7 +21,7 @@ from pyiceberg.manifest import (
 )
 from pyiceberg.schema import Schema
 from pyiceberg.table import StaticTable
-from pyiceberg.table.update import AddSnapshotUpdate, SetSnapshotRefUpdate
+from pyiceberg.table.update import AddSnapshotUpdate, SetSnapshotRefUpdate, UpgradeFormatVersionUpdate
 from pyiceberg.table.snapshots import Operation, Snapshot, Summary
 from pyiceberg.typedef import Record
 from pyiceberg.types import LongType, NestedField, StringType
@@ -108,28 +108,51 @@ def follow(catalog, table, manifests, id, sequence):
     catalog.commit_table(table, (), (AddSnapshotUpdate(snapshot=new), head))
 
 
-def test_places_that_a_file_has_not_count_for_no_row(catalog, space, connection, run):
-    table = catalog.create_table((space, "meleset"), Schema(NestedField(1, "id", LongType(), required=False)))
-    table.append(pa.table({"id": pa.array(range(10), pa.int64())}))
-    [task] = table.scan().plan_files()
-    places = [3, *range(10, 30)]
+def delete(catalog, table, rows, **what):
+    """Commits a delete file of these rows."""
     path = f"{table.location()}/data/hapus-{uuid.uuid4()}.parquet"
     with table.io.new_output(path).create() as out:
-        named = [task.file.file_path] * len(places)
-        pq.write_table(pa.table({"file_path": named, "pos": pa.array(places, pa.int64())}), out)
+        pq.write_table(rows, out)
     file = DataFile.from_args(
-        content=DataFileContent.POSITION_DELETES,
         file_path=path,
         file_format=FileFormat.PARQUET,
         partition=Record(),
-        record_count=len(places),
+        record_count=len(rows),
         file_size_in_bytes=len(table.io.new_input(path)),
+        **what,
     )
     id, manifest = 4711, table.io.new_output(f"{table.location()}/metadata/{uuid.uuid4()}.avro")
     with DeletesWriter(table.spec(), table.schema(), manifest, id, "null") as out:
         out.add(ManifestEntry.from_args(status=ManifestEntryStatus.ADDED, snapshot_id=id, data_file=file))
     old = table.current_snapshot().manifests(table.io)
     follow(catalog, table, [*old, out.to_manifest_file()], id, table.metadata.last_sequence_number + 1)
+
+
+def test_values_are_deleted_from_a_file_that_is_older_than_their_columns(catalog, space, run):
+    rows = pa.table({"id": [1, 2]})
+    table = catalog.create_table((space, "tua"), rows.schema, properties={"benteng.upkeep.enabled": "false"})
+    path = f"{table.location()}/data/plain.parquet"
+    with table.io.new_output(path).create() as out:
+        pq.write_table(rows, out)
+    table.add_files([path])
+    # Defaults need format 3, of which PyIceberg writes no files: the delete comes before the column that it names.
+    both = Schema(NestedField(1, "nomor", LongType()), NestedField(2, "kota", StringType()))
+    gone = pa.table({"nomor": [1], "kota": ["Baubau"]}, schema=both.as_arrow())
+    delete(catalog, table, gone, content=DataFileContent.EQUALITY_DELETES, equality_ids=[1, 2])
+    catalog.commit_table(table, (), (UpgradeFormatVersionUpdate(format_version=3),))
+    with table.refresh().update_schema() as columns:
+        columns.rename_column("id", "nomor")
+        columns.add_column("kota", StringType(), default_value="Baubau")
+    assert run(f"SELECT * FROM {space}.tua") == [(2, "Baubau")]
+
+
+def test_places_that_a_file_has_not_count_for_no_row(catalog, space, connection, run):
+    table = catalog.create_table((space, "meleset"), Schema(NestedField(1, "id", LongType(), required=False)))
+    table.append(pa.table({"id": pa.array(range(10), pa.int64())}))
+    [task] = table.scan().plan_files()
+    places = [3, *range(10, 30)]
+    rows = pa.table({"file_path": [task.file.file_path] * len(places), "pos": pa.array(places, pa.int64())})
+    delete(catalog, table, rows, content=DataFileContent.POSITION_DELETES)
     assert run(f"SELECT count(*), sum(id) FROM {space}.meleset") == [(9, 42)]
     assert run(f"SELECT count(*) FROM {space}.meleset") == [(9,)]
     connection.execute(f"VACUUM FULL {space}.meleset")

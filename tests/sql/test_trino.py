@@ -5,6 +5,7 @@
 import datetime
 import math
 import os
+import re
 import subprocess
 import time
 import uuid
@@ -166,6 +167,26 @@ def test_changed_rows_are_changed_on_both_sides(ask, town, run, connection):
     ask(f"ANALYZE {town}.besar")
     assert run(sums) == ask(sums) == [(len(living) - 1, sum(living) - 20001, 15)]
     assert run(f"SELECT kelompok FROM {town}.besar WHERE id = 6") == [(6,)]
+
+
+def test_fields_of_a_row_change(ask, town, run, connection):
+    ask(f"CREATE TABLE {town}.rumah (alamat row(jalan varchar, desa varchar, rt integer), id bigint)")
+    ask(f"INSERT INTO {town}.rumah VALUES (row('Sultan', 'Melai', 7), 1)")
+    for change in (
+        "RENAME COLUMN alamat.desa TO kelurahan",
+        "DROP COLUMN alamat.jalan",
+        "ADD COLUMN alamat.jalan varchar",
+        "ALTER COLUMN alamat.rt SET DATA TYPE bigint",
+    ):
+        ask(f"ALTER TABLE {town}.rumah {change}")
+    ours = f"SELECT alamat['kelurahan'], alamat['jalan'], alamat['rt'] FROM {town}.rumah"
+    assert run(ours) == [("Melai", None, 7)]
+    connection.execute(f"VACUUM FULL {town}.rumah")
+    assert ask(f"SELECT alamat.kelurahan, alamat.jalan, alamat.rt FROM {town}.rumah") == [("Melai", None, 7)]
+    [(definition,)] = ask(f"SHOW CREATE TABLE {town}.rumah")
+    location = re.search("location = '[^']+'", definition)[0]
+    ask(f"CREATE OR REPLACE TABLE {town}.rumah WITH ({location}) AS SELECT 'satu' AS id")
+    assert run(f"SELECT * FROM {town}.rumah") == [("satu",)]
 
 
 def test_tables_of_the_site(ask, town, connection):

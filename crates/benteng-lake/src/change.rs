@@ -93,7 +93,7 @@ impl Change {
         let places = match self.kind {
             // No file goes by which a race would show: of two who empty and fill it, the rows of both would stand (L1).
             Kind::Truncate if files.data.is_empty() && session.in_transaction() => {
-                return require_same_rows(&table, "truncate").map(|()| 0);
+                return require_same_rows(&table, "truncate").await.map(|()| 0);
             }
             Kind::Truncate => {
                 let deleted = files.deleted(&table, pool, 0..files.data.len()).await?;
@@ -158,10 +158,10 @@ impl Change {
 }
 
 /// Makes the commit a `Conflict` if files of a table come or go until then. `what`: for its history.
-pub(crate) fn require_same_rows(table: &Table, what: &str) -> Result<()> {
+pub(crate) async fn require_same_rows(table: &Table, what: &str) -> Result<()> {
     let (r#ref, snapshot_id) = (MAIN_BRANCH.to_owned(), table.metadata.current_snapshot_id());
     let same = vec![TableRequirement::RefSnapshotIdMatch { r#ref, snapshot_id }];
-    table.catalog.tables.alter(table, same, Vec::new(), what)
+    table.catalog.tables.alter(table, same, Vec::new(), what).await
 }
 
 /// Takes every file out of a table; returns how many rows that were, by what their files say.

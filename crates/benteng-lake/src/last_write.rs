@@ -95,7 +95,7 @@ pub(crate) async fn merge(
     let change = Change::merge(coming.name, coming.target.in_files(), source, op);
     if change.run(session, &state, stop).await? == 0 {
         // All of it is in files, if nobody takes those away meanwhile.
-        require_same_rows(table, "nothing new has arrived")?;
+        require_same_rows(table, "nothing new has arrived").await?;
     }
     Ok(true)
 }

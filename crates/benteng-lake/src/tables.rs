@@ -19,6 +19,7 @@ mod deletes; // rows that other engines have deleted
 mod dropped; // files of a table that can be registered again
 mod evolved; // partitions whose columns have changed
 mod expire; // old states
+mod fit; // rows and columns that were changed
 mod gather; // few manifests rather than many
 mod held; // clones
 mod history; // who changed a table
@@ -58,6 +59,7 @@ pub use commit::{NewTable, TableChange, namespace_location};
 pub(crate) use decoded::Reuse;
 pub(crate) use deletes::{Files, Places};
 pub(crate) use expire::Kept;
+pub(crate) use fit::widens;
 pub(crate) use hot::Absorbed;
 pub use hot::Arrived;
 pub(crate) use implied::Implied;

@@ -10,12 +10,12 @@ use datafusion::sql::sqlparser::ast::{
 };
 use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
-use iceberg::spec::{NestedField, NestedFieldRef, PrimitiveType, Type};
+use iceberg::spec::{NestedField, NestedFieldRef, Type};
 use iceberg::{TableRequirement, TableUpdate};
 
 use super::layout::{self, Layout};
 use super::{Definer, folded, parts};
-use crate::tables::{schema_of, to_iceberg};
+use crate::tables::{schema_of, to_iceberg, widens};
 use crate::{Error, Result};
 use benteng_identity::Action;
 use benteng_meta::LakeRejection;
@@ -86,7 +86,7 @@ pub(super) async fn table(definer: &Definer<'_>, change: AlterTable) -> Result<(
         }
         updates.extend(laid_out(layout)?);
     }
-    tables.alter(&table, requirements, updates, if altered { "alter columns" } else { "alter table" })
+    tables.alter(&table, requirements, updates, if altered { "alter columns" } else { "alter table" }).await
 }
 
 /// What `SET (name = value, …)` changes: partitions and order of rows to come, and properties, as `CREATE TABLE … WITH`
@@ -250,18 +250,5 @@ fn shift(field: &mut NestedField, by: i32) {
             });
             *inner = iceberg::spec::StructType::new(fields.collect());
         }
-    }
-}
-
-/// Promotions that old files can be read under. Source: Iceberg specification, "Schema Evolution".
-fn widens(from: &Type, to: &Type) -> bool {
-    let (Type::Primitive(from), Type::Primitive(to)) = (from, to) else { return false };
-    match (from, to) {
-        (PrimitiveType::Int, PrimitiveType::Long) | (PrimitiveType::Float, PrimitiveType::Double) => true,
-        (
-            PrimitiveType::Decimal { precision: from, scale: a },
-            PrimitiveType::Decimal { precision: to, scale: b },
-        ) => a == b && to >= from,
-        _ => false,
     }
 }

@@ -145,5 +145,5 @@ async fn rollback(definer: &Definer<'_>, name: &Name, to: Past<'_>) -> Result<()
     let snapshot_id = table.metadata.current_snapshot_id();
     // Who has written meanwhile is not rolled back unseen.
     let same = TableRequirement::RefSnapshotIdMatch { r#ref: MAIN_BRANCH.to_owned(), snapshot_id };
-    definer.catalog.tables.alter(&table, vec![same], vec![update], "rollback")
+    definer.catalog.tables.alter(&table, vec![same], vec![update], "rollback").await
 }

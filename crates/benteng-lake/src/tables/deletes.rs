@@ -20,6 +20,7 @@ use iceberg::spec::{
 use parquet::arrow::arrow_reader::{RowSelection, RowSelector};
 use roaring::RoaringTreemap;
 
+use super::by_id::Mapping;
 use super::cache::gather;
 use super::catalog::{Table, is_data, split};
 use super::evolved::comparable;
@@ -301,7 +302,8 @@ async fn by_place(files: &Files, table: &Table, asked: &[Asked<'_>]) -> Result<P
             Field::new("file_path", DataType::Utf8, false).with_metadata(types::with_id(PATH)),
             Field::new("pos", DataType::Int64, false).with_metadata(types::with_id(POSITION)),
         ];
-        let mut rows = columns(table, delete.file.file_path(), &fields, &Constants::new()).await?;
+        let mut rows =
+            columns(table, delete.file.file_path(), &fields, &Constants::new(), &Mapping::default()).await?;
         while let Some(batch) = rows.try_next().await? {
             let (Some(paths), Some(at)) =
                 (batch[0].as_string_opt::<i32>(), batch[1].as_primitive_opt::<Int64Type>())

@@ -19,7 +19,8 @@ impl Tables {
     /// Begins a clone of a table as it was at `snapshot`, as its transaction sees it.
     ///
     /// Errors: `Denied`; `Catalog(RelationExists | NoSuchNamespace)`; `NotSupported` for a table that the transaction has
-    /// changed itself; `Conflict`: files of an earlier state are marked.
+    /// changed itself; `Conflict`: files of an earlier state are marked; `BadArgument`: its rows do not fit the
+    /// columns of today.
     pub(crate) async fn clone_table(
         &self,
         source: &Table,
@@ -51,6 +52,7 @@ impl Tables {
         // Its expiry may have marked them already, and then no epoch moves before they go (L2).
         if snapshot != source.metadata.current_snapshot_id() {
             clone.has_its_files().await?;
+            super::fit::check(source, &clone.metadata, &[]).await?;
         }
         let what = format!("clone {}", source.called());
         clone.catalog.work.keep(&clone, TableMetadata::clone(&clone.metadata), &what, None);

@@ -126,6 +126,20 @@ impl Table {
         Ok(spans)
     }
 
+    /// The first thing that `look` finds in a batch that stands in no file yet.
+    pub(super) async fn find_in_arrived<T>(
+        &self,
+        look: impl Fn(&RecordBatch) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let hot = self.hot()?;
+        for (number, batch) in self.hot_numbers(&hot) {
+            if let Some(found) = look(&self.hot_batch(number, batch).await?) {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
+    }
+
     /// Batches with their numbers.
     fn hot_numbers<'a>(&self, hot: &'a HotBatches) -> impl Iterator<Item = (u64, &'a HotBatchRow)> + use<'a> {
         (hot.after.saturating_add(1)..).zip(&hot.batches)
@@ -278,9 +292,10 @@ impl ExecutionPlan for HotRowsExec {
             }
         });
         let (stored, projection) = (Arc::clone(stored), projection.clone());
+        let by_id = ById::current(&self.table.metadata);
         let rows = read.buffered(AHEAD).map(move |batch| {
             let (at, batch) = batch?;
-            let mut made = adapted(&stored, &batch)?;
+            let mut made = adapted(&by_id, &stored, &batch)?;
             if made.len() < columns.fields().len() {
                 let (at, count) = (i32::try_from(at).unwrap_or(i32::MAX), batch.num_rows());
                 made.push(Arc::new(Int32Array::from_value(at, count)));
@@ -298,8 +313,8 @@ impl ExecutionPlan for HotRowsExec {
 
 /// The columns of a batch as its table has them now. Not by `BatchAdapterFactory`: in DataFusion 55 it looks for the batch's
 /// columns among the table's, and a debug build panics once one was dropped.
-fn adapted(stored: &SchemaRef, batch: &RecordBatch) -> EngineResult<Vec<ArrayRef>> {
-    let adapter = ById.create(Arc::clone(stored), batch.schema())?;
+fn adapted(by_id: &ById, stored: &SchemaRef, batch: &RecordBatch) -> EngineResult<Vec<ArrayRef>> {
+    let adapter = by_id.create(Arc::clone(stored), batch.schema())?;
     let mut made = Vec::with_capacity(stored.fields().len());
     for (at, field) in stored.fields().iter().enumerate() {
         let column = adapter.rewrite(Arc::new(Column::new(field.name(), at)))?;

@@ -20,6 +20,7 @@ use super::catalog::{Table, is_data, split};
 use super::commit::updated;
 use super::deletes::{Files, name_of};
 use super::evolved::{fitted, schema_for};
+use super::fit;
 use super::work::Step;
 use crate::{Error, Result};
 
@@ -104,7 +105,7 @@ impl Tables {
     ) -> BoxFuture<'a, Result<(TableMetadata, String)>> {
         Box::pin(async move {
             by.check_layout(base)?;
-            by.check_required(base)?;
+            by.check_columns(base)?;
             let stage = Stage::new(self, base, by.id);
             let old = base.manifests(base.metadata.current_snapshot_id()).await?;
             let idle = match old.iter().all(is_data) || by.gone.is_empty() {
@@ -189,17 +190,15 @@ impl Exchange {
         Err(Error::Conflict { table: base.called(), why })
     }
 
-    /// Errors: `Conflict`: a column has become NOT NULL since the files that come were written.
-    fn check_required(&self, base: &Table) -> Result<()> {
-        for now in base.metadata.current_schema().as_struct().fields() {
-            let then = self.schema.field_by_id(now.id);
-            let filled = then.map_or(now.initial_default.is_some(), |then| then.required);
-            if now.required && !filled && !self.added.is_empty() {
-                let why = format!("column {} became NOT NULL meanwhile", now.name);
-                return Err(Error::Conflict { table: base.called(), why });
+    /// Errors: `Conflict`: a column has become NOT NULL, or of another type, since the files that come were written.
+    fn check_columns(&self, base: &Table) -> Result<()> {
+        match fit::demands(&self.schema, base.metadata.current_schema()).first() {
+            Some(demand) if !self.added.is_empty() => {
+                let why = format!("column {} became NOT NULL or of another type meanwhile", demand.name);
+                Err(Error::Conflict { table: base.called(), why })
             }
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     /// Names of the delete files that hold for nothing once it is done.

@@ -51,6 +51,7 @@ pub(crate) struct IcebergTable {
     table: Table,
     /// What is stored, and behind it [`PLACE`] if that is asked for.
     columns: TableSchema,
+    by_id: ById,
     snapshot: Option<i64>,
     /// Numbers of the files that are read; `None`: all.
     only: Option<Arc<BTreeSet<i32>>>,
@@ -76,6 +77,7 @@ impl IcebergTable {
         let columns = TableSchema::from(types::seen(table.metadata.current_schema())?);
         let snapshot = table.metadata.current_snapshot_id();
         Ok(IcebergTable {
+            by_id: ById::current(&table.metadata),
             table,
             columns,
             snapshot,
@@ -92,6 +94,7 @@ impl IcebergTable {
         let schema = table.metadata.snapshot_by_id(snapshot).ok_or_else(missing)?.schema(&table.metadata)?;
         let columns = TableSchema::from(types::seen(&schema)?);
         Ok(IcebergTable {
+            by_id: ById { metadata: Arc::clone(&table.metadata), columns: schema },
             table,
             columns,
             snapshot: Some(snapshot),
@@ -351,7 +354,7 @@ impl IcebergTable {
         let wanted: Vec<(i32, &DataFile)> = wanted.map(|(number, (file, _))| (number, file)).collect();
         let numbers = wanted.iter().filter_map(|(number, _)| usize::try_from(*number).ok());
         let deleted = all.deleted(&self.table, &state.runtime_env().memory_pool, numbers).await?;
-        let adapter = nan::heeded(Arc::new(ById), schema, |column| {
+        let adapter = nan::heeded(Arc::new(self.by_id.clone()), schema, |column| {
             let id = types::field_id(column).unwrap_or_default();
             wanted.iter().any(|(_, file)| !prune::bounded(file, id, column))
         });

@@ -22,6 +22,7 @@ use parquet::arrow::async_reader::{AsyncFileReader, ParquetRecordBatchStreamBuil
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ParquetMetaData;
 
+use super::by_id::Mapping;
 use super::cache::{Cache, gather};
 use super::catalog::Table;
 use super::deletes::Constants;
@@ -64,16 +65,15 @@ pub(crate) async fn columns(
     uri: &str,
     fields: &[Field],
     constants: &Constants,
+    mapping: &Mapping,
 ) -> crate::Result<BoxStream<'static, crate::Result<Vec<ArrayRef>>>> {
     let metrics = ParquetFileMetrics::new(0, uri, &ExecutionPlanMetricsSet::new());
     let cache = table.catalog.tables.0.cache.clone();
     let reader = Reader { file: table.file(uri)?, cache, metrics };
     let builder = ParquetRecordBatchStreamBuilder::new(reader).await.map_err(DataFusionError::from)?;
-    let stored = builder.schema().fields();
-    let ids = stored.iter().any(|field| field_id(field).is_some());
-    let same = |a: &Field, b: &Field| if ids { field_id(a) == field_id(b) } else { a.name() == b.name() };
-    let places = fields.iter().map(|field| stored.iter().position(|other| same(field, other)));
-    let places: Vec<Option<usize>> = places.collect();
+    let stored = mapping.places(builder.schema().fields(), None);
+    let places: Vec<Option<usize>> =
+        fields.iter().map(|field| stored.of(field_id(field), field.name())).collect();
     let mut read: Vec<usize> = places.iter().flatten().copied().collect();
     read.sort_unstable();
     read.dedup();

@@ -9,7 +9,7 @@ use iceberg::{TableRequirement, TableUpdate};
 use super::catalog::{Catalog, Table, called};
 use super::commit::{TableChange, needed, updated};
 use super::turns::TRIES;
-use super::{Tables, named_files, stamp};
+use super::{Tables, fit, named_files, stamp};
 use crate::{Error, Result, Viewer};
 
 impl Tables {
@@ -18,7 +18,8 @@ impl Tables {
     /// left them: once it is applied, nothing can turn its success into an error.
     ///
     /// Errors: `Denied`; `Conflict`, `Catalog`: surely nothing has changed; `Iceberg`: an update makes no sense;
-    /// `BadMetadata`: a file is not there or lies elsewhere (L3); `Site(Unknown)`.
+    /// `BadMetadata`: a file is not there or lies elsewhere (L3); `BadArgument`: rows would not fit the columns;
+    /// `Site(Unknown)`.
     pub async fn transact(&self, viewer: &Viewer, changes: &[TableChange]) -> Result<Vec<Table>> {
         let mut names = HashSet::new();
         if let Some(change) = changes.iter().find(|change| !names.insert((&change.namespace, &change.name))) {
@@ -56,10 +57,10 @@ impl Tables {
         Box::pin(async move {
             let (mut steps, mut looked, mut after) = (Vec::new(), Vec::new(), Vec::new());
             let mut left = Vec::new();
-            for change in changes {
-                let rebased = self.rebased(catalog, change).await?;
+            for asked in changes {
+                let rebased = self.rebased(catalog, asked).await?;
                 left.extend(rebased.as_ref().map(|rebased| rebased.left.clone()));
-                let change = rebased.as_ref().map_or(change, |rebased| &rebased.change);
+                let change = rebased.as_ref().map_or(asked, |rebased| &rebased.change);
                 let table = if change.requirements.contains(&TableRequirement::NotExist) {
                     self.born(catalog, change).await?
                 } else {
@@ -69,6 +70,7 @@ impl Tables {
                 let metadata = updated(&table, change.updates.clone())?;
                 looked.extend(table.place_as_seen()?);
                 named_files::check(&table, &metadata).await?;
+                fit::check(&table, &metadata, &asked.updates).await?;
                 statistics_are_there(&table, &change.updates)?;
                 let step = self.succeed(&table, &metadata, said(&change.updates)).await?;
                 after.push(table.after(&step, metadata.into()));

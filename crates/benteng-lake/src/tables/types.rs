@@ -54,6 +54,29 @@ pub(crate) fn as_stored(column: &ArrayRef, kind: &DataType) -> Result<ArrayRef> 
     Ok(Arc::new(column.map_err(DataFusionError::from)?))
 }
 
+/// What a column has in rows that are older than it, as type `to`: its `initial-default`, or NULL. Source: Iceberg
+/// specification, "Default values".
+///
+/// Errors: `NotSupported` for a default of a nested or fixed type, `TooLarge` for a long one: each row gets a copy.
+pub(crate) fn initial(of: &NestedField, to: &DataType) -> Result<ScalarValue> {
+    let value = match (&of.initial_default, of.field_type.as_primitive_type()) {
+        (None, _) => return Ok(ScalarValue::try_from(to)?),
+        (Some(Literal::Primitive(value)), Some(kind)) => scalar(kind, value),
+        (Some(_), _) => None,
+    };
+    let what = format!("the default of column {}", of.name);
+    match value {
+        None => Err(Error::NotSupported {
+            what,
+            instead: "write the table's files anew with the engine that set it",
+        }),
+        Some(value) if value.size() > WIDTH_MAX => {
+            Err(Error::TooLarge { what: format!("{what} takes more than {WIDTH_MAX} bytes") })
+        }
+        Some(value) => Ok(ScalarValue::try_from_array(&as_stored(&value.to_array()?, to)?, 0)?),
+    }
+}
+
 /// Stored UUIDs as queries see them.
 pub(crate) fn uuid_texts(stored: &FixedSizeBinaryArray) -> StringArray {
     let text = |bytes: &[u8]| Uuid::from_slice(bytes).ok().map(|id| id.to_string());

@@ -13,12 +13,12 @@ use futures::future::BoxFuture;
 use iceberg::spec::TableMetadata;
 use iceberg::{TableRequirement, TableUpdate};
 
-use super::Tables;
 use super::catalog::{Catalog, Table, called};
 use super::commit::{advanced, updated};
 use super::hot::Absorbed;
 use super::produce::Exchange;
 use super::turns::TRIES;
+use super::{Tables, fit};
 use crate::{Error, Result};
 
 /// Bytes of what the history of a table says of one commit.
@@ -367,7 +367,7 @@ impl Tables {
             }
             let metadata = match step {
                 Step::Files(exchange) => self.exchanged(&table, exchange).await?.0,
-                Step::Alter(requirements, updates) => altered(&table, requirements, updates.clone())?,
+                Step::Alter(requirements, updates) => altered(&table, requirements, updates.clone()).await?,
             };
             table = Table { metadata: metadata.into(), own: true, ..table };
         }
@@ -376,21 +376,22 @@ impl Tables {
 
     /// Notes changes of a table's columns and the like.
     ///
-    /// Errors: `Conflict`: a requirement does not hold; `Iceberg`: an update makes no sense.
-    pub(crate) fn alter(
+    /// Errors: `Conflict`: a requirement does not hold; `Iceberg`: an update makes no sense; `BadArgument`: rows of an
+    /// earlier state do not fit the columns.
+    pub(crate) async fn alter(
         &self,
         table: &Table,
         requirements: Vec<TableRequirement>,
         updates: Vec<TableUpdate>,
         what: &str,
     ) -> Result<()> {
-        let metadata = altered(table, &requirements, updates.clone())?;
+        let metadata = altered(table, &requirements, updates.clone()).await?;
         table.catalog.work.keep(table, metadata, what, Some(Step::Alter(requirements, updates)));
         Ok(())
     }
 }
 
-fn altered(
+async fn altered(
     table: &Table,
     requirements: &[TableRequirement],
     updates: Vec<TableUpdate>,
@@ -399,5 +400,7 @@ fn altered(
         let unmet = |e: iceberg::Error| Error::Conflict { table: table.called(), why: e.to_string() };
         requirement.check(Some(&table.metadata)).map_err(unmet)?;
     }
-    updated(table, updates)
+    let metadata = updated(table, updates)?;
+    fit::check(table, &metadata, &[]).await?;
+    Ok(metadata)
 }

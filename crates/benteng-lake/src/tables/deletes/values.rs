@@ -13,6 +13,7 @@ use futures::TryStreamExt;
 use iceberg::spec::DataContentType;
 
 use super::{Asked, Constants, Files, Listed, Places, Scope, parquet_only};
+use crate::tables::by_id::Mapping;
 use crate::tables::catalog::Table;
 use crate::tables::reader::columns;
 use crate::tables::types;
@@ -99,7 +100,8 @@ impl Compared {
     }
 
     async fn add(&mut self, table: &Table, delete: &Listed) -> Result<()> {
-        let mut batches = columns(table, delete.file.file_path(), &self.fields, &Constants::new()).await?;
+        let path = delete.file.file_path();
+        let mut batches = columns(table, path, &self.fields, &Constants::new(), &Mapping::default()).await?;
         while let Some(batch) = batches.try_next().await? {
             let rows = self.rows(&batch)?;
             let gone = self.gone.entry(delete.scope.clone()).or_default();
@@ -125,9 +127,16 @@ impl Compared {
     ) -> Result<()> {
         let Some((sequence, scope)) = files.listed.get(asked.number) else { return Ok(()) };
         let scopes = [self.gone.get(&Some(scope.clone())), self.gone.get(&None)];
-        let constants = files.constants(&table.metadata, asked.number);
+        let mut constants = files.constants(&table.metadata, asked.number);
+        for field in &self.fields {
+            let of = types::field_id(field).and_then(|id| table.metadata.current_schema().field_by_id(id));
+            if let Some(of) = of.filter(|of| of.initial_default.is_some()) {
+                constants.entry(of.id).or_insert(Some(types::initial(of, field.data_type())?));
+            }
+        }
         let path = files.data[asked.number].file_path();
-        let mut batches = columns(table, path, &self.fields, &constants).await?;
+        let mut batches =
+            columns(table, path, &self.fields, &constants, &Mapping::of(&table.metadata)?).await?;
         let (found, mut at) = (places.entry(asked.at).or_default(), 0_u64);
         while let Some(batch) = batches.try_next().await? {
             for row in &self.rows(&batch)? {
